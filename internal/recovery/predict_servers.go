@@ -72,6 +72,10 @@ func (f *failure) addLostDisks(p *Prediction) {
 // leads there, so the readiness check does not rely on it.
 func hasDiskOn(vm *ledger.VM, served haven.ServedStorage) (found bool) {
 	EachDisk(vm, func(disk string, _ bool) { found = found || served.Holds(disk) })
-	isServed := func(disk haven.WritableDisk) bool { return served.Holds(disk.Name) } // A network disk has no path.
-	return found || slices.ContainsFunc(vm.Facts.Needs.Writes, isServed)
+	// Network disks and the volumes of a pool have no path.
+	isServed := func(disk haven.WritableDisk) bool { return served.Holds(disk.Name) }
+	isServedVolume := func(need haven.Need) bool { return need.HoldsData() && !need.Optional() && served.Holds(need.Name) }
+	needs := vm.Facts.Needs
+	hasServedImage := slices.ContainsFunc(needs.Writes, isServed) || slices.ContainsFunc(needs.Backing, isServed)
+	return found || hasServedImage || slices.ContainsFunc(needs.Host, isServedVolume)
 }

@@ -32,6 +32,15 @@ func parseRemote(id string) (name, servers string, ok bool) {
 	return name, servers, ok
 }
 
+// Servers returns the servers that were given to [Remote]. Other identities have none.
+func Servers(id string) []string {
+	_, servers, ok := parseRemote(id)
+	if !ok || servers == "" {
+		return nil
+	}
+	return strings.Split(servers, ",")
+}
+
 // Same reports whether two identities belong to one disk. oneHost is set if one host made both.
 func Same(a, b string, oneHost bool) bool {
 	if name, servers, ok := parseRemote(a); ok {

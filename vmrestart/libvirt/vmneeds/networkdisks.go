@@ -1,42 +1,99 @@
 package vmneeds
 
 import (
+	"bytes"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
-// ServedDisk is a writable disk that QEMU itself opens on an NBD or iSCSI server.
+// ServedDisk is an image that QEMU itself opens on a server.
 type ServedDisk struct {
-	// Name is its [haven.WritableDisk.Name].
+	// Name is its [haven.WritableDisk.Name], or the name of the need for a pool's volume.
 	Name string
-	// Servers are names or addresses, as the definition has them.
+	// Servers are names or addresses.
 	Servers []string
 }
 
-// IsServedDisk reports whether ServedDisks may list a disk.
-func IsServedDisk(disk haven.WritableDisk) bool {
-	return strings.HasPrefix(disk.Name, "nbd:") || strings.HasPrefix(disk.Name, "iscsi:")
+// dependsOnOneServer reports whether the disks of a protocol are lost with their server. Those of Ceph and Gluster
+// are not.
+func dependsOnOneServer(protocol string) bool {
+	return slices.Contains([]string{"nbd", "iscsi", "nfs", "ssh", "http", "https", "ftp", "ftps", "tftp"}, protocol)
 }
 
-// ServedDisks lists the writable NBD and iSCSI disks of a definition, except those behind a Unix socket.
+// ServedDisks lists the served images that a definition names, including read-only ones and backing files. It leaves
+// out removable media, and images behind a Unix socket.
 func ServedDisks(xml []byte) (all []ServedDisk, err error) {
-	_, err = writableDisks(xml, func(s *libvirtxml.DomainDiskSource) ([]haven.WritableDisk, error) {
-		if s.Network == nil {
-			return nil, nil
+	if !bytes.Contains(xml, []byte("protocol=")) { // Most definitions need not be parsed.
+		return nil, nil
+	}
+	var def libvirtxml.Domain
+	if err := def.Unmarshal(string(xml)); err != nil {
+		return nil, fmt.Errorf("parse definition: %w", err)
+	}
+	for _, d := range storageDevices(&def) {
+		if layerName(d.Source) == "" || d.Device == "cdrom" || d.Device == "floppy" {
+			continue
 		}
-		var servers []string
-		for _, h := range s.Network.Hosts {
-			if h.Name != "" {
-				servers = append(servers, h.Name)
+		layers, _, _ := namedLayers(&d)
+		for _, image := range layers {
+			all = appendIfServed(all, image)
+			if image.DataStore != nil {
+				all = appendIfServed(all, image.DataStore.Source)
 			}
 		}
-		if disk := networkDisk(s.Network); IsServedDisk(disk) && len(servers) > 0 {
-			all = append(all, ServedDisk{Name: disk.Name, Servers: servers})
+	}
+	return all, nil
+}
+
+func appendIfServed(all []ServedDisk, image *libvirtxml.DomainDiskSource) []ServedDisk {
+	if image == nil || image.Network == nil || !dependsOnOneServer(image.Network.Protocol) {
+		return all
+	}
+	var servers []string
+	for _, h := range image.Network.Hosts {
+		if h.Name != "" {
+			servers = append(servers, strings.ToLower(h.Name))
 		}
-		return nil, nil
-	})
-	return all, err
+	}
+	if len(servers) == 0 {
+		return all
+	}
+	return append(all, ServedDisk{Name: networkDisk(image.Network).Name, Servers: servers})
+}
+
+// ServedDisksInNeeds lists the served images whose servers a definition may not name: the volumes of iscsi-direct
+// pools, and backing files that libvirt found in image headers. The identity of an iSCSI backing file has no server.
+func ServedDisksInNeeds(needs haven.VMNeeds) (all []ServedDisk) {
+	for _, need := range needs.Host {
+		if need.Kind != NeedVolume {
+			continue
+		}
+		pool, _ := url.ParseQuery(need.Value) // What is unreadable has no source.
+		if strings.HasPrefix(pool.Get("source"), "iscsi-direct:") {
+			all = append(all, ServedDisk{Name: need.Name, Servers: pool["server"]})
+		}
+	}
+	for _, image := range needs.Backing {
+		if protocol, _, _ := strings.Cut(image.Name, ":"); !dependsOnOneServer(protocol) {
+			continue
+		}
+		servers := diskid.Servers(image.ID)
+		for i, server := range servers {
+			if host, _, err := net.SplitHostPort(server); err == nil {
+				servers[i] = host
+			}
+		}
+		if len(servers) > 0 {
+			all = append(all, ServedDisk{Name: image.Name, Servers: servers})
+		}
+	}
+	return all
 }

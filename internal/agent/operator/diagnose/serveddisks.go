@@ -15,8 +15,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
-// ServedDisks finds the disks that QEMU opens on NBD and iSCSI servers. The kernel knows nothing of those, so only
-// the definitions name their servers. It is not safe for concurrent use.
+// ServedDisks finds the disks that QEMU itself opens on servers. The kernel knows nothing of those, so only
+// the VMs' definitions and needs name their servers. It is not safe for concurrent use.
 type ServedDisks struct {
 	ViewLedger func(func(*ledger.State, ledger.Position))
 
@@ -28,9 +28,9 @@ func (d *ServedDisks) Of(host haven.HostID) (all []vmneeds.ServedDisk) {
 	var definitions []ledger.Definition
 	d.ViewLedger(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {
-			protectedHere := vm.Owner == host && !vm.Unprotected && vm.RunsOrStarts()
-			if protectedHere && slices.ContainsFunc(vm.Facts.Needs.Writes, vmneeds.IsServedDisk) {
+			if vm.Owner == host && !vm.Unprotected && vm.RunsOrStarts() {
 				definitions = append(definitions, vm.Definition)
+				all = append(all, vmneeds.ServedDisksInNeeds(vm.Facts.Needs)...)
 			}
 		}
 	})
@@ -46,10 +46,11 @@ func (d *ServedDisks) Of(host haven.HostID) (all []vmneeds.ServedDisk) {
 		all = append(all, disks...)
 	}
 	d.parsed = parsed
-	slices.SortFunc(all, func(a, b vmneeds.ServedDisk) int {
+	compare := func(a, b vmneeds.ServedDisk) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), slices.Compare(a.Servers, b.Servers))
-	})
-	return all
+	}
+	slices.SortFunc(all, compare)
+	return slices.CompactFunc(all, func(a, b vmneeds.ServedDisk) bool { return compare(a, b) == 0 })
 }
 
 // servedStorage returns the disks whose servers have known addresses. The first disk of each server comes first, so

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 	"github.com/haven-ha/haven/internal/sys/localnet"
 	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
@@ -22,7 +23,6 @@ func TestSetupNamesTheServersOfNetworkDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 		vm := &ledger.VM{Owner: owner, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, Definition: definition}
-		vm.Facts.Needs.Writes = []haven.WritableDisk{{Name: protocol + ":" + name}}
 		s.VMs[haven.VMID(name)] = vm
 		return vm
 	}
@@ -41,6 +41,32 @@ func TestSetupNamesTheServersOfNetworkDisks(t *testing.T) {
 		if got, want := fmt.Sprint(setup.RemoteStorage), "[{ iscsi:iqn.t/1 [10.0.0.1]} { nbd:db [10.0.1.1]}]"; got != want {
 			t.Errorf("from %s: got %s, want %s", source, got, want)
 		}
+	}
+}
+
+func TestReadOnlyDisksAndPoolVolumesAreServedDisks(t *testing.T) {
+	definition, err := new(ledger.Packer).Pack([]byte(`<domain><devices>
+		<disk type='file' device='disk'><source file='/srv/top.img'/>
+			<backingStore type='network'><source protocol='nbd' name='base'><host name='a'/></source></backingStore></disk>
+		<disk type='network' device='disk'><source protocol='iscsi' name='iqn.t/1'><host name='b'/></source><readonly/></disk>
+		<disk type='network' device='cdrom'><source protocol='nbd' name='iso'><host name='c'/></source></disk>
+		</devices></domain>`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	vm := &ledger.VM{Owner: "h2", Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, Definition: definition}
+	vm.Facts.Needs.Host = []haven.Need{
+		{Kind: vmneeds.NeedVolume, Name: "san/unit:0:0:1", Value: "server=d&source=iscsi-direct:iqn.p"},
+		{Kind: vmneeds.NeedVolume, Name: "ceph/db", Value: "server=e&source=rbd:vms"},
+	}
+	vm.Facts.Needs.Backing = []haven.WritableDisk{
+		{Name: "nbd:base", ID: diskid.Remote("nbd:base", "a:10809")},
+		{Name: "nbd:in-header", ID: diskid.Remote("nbd:in-header", "f:10809")},
+	}
+	s := &ledger.State{VMs: map[haven.VMID]*ledger.VM{"db": vm}}
+	disks := ServedDisks{ViewLedger: func(view func(*ledger.State, ledger.Position)) { view(s, ledger.Position{}) }}
+	if got, want := fmt.Sprint(disks.Of("h2")), "[{iscsi:iqn.t/1 [b]} {nbd:base [a]} {nbd:in-header [f]} {san/unit:0:0:1 [d]}]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
