@@ -109,7 +109,7 @@ func (fc *fencer) powerOffHold(s *ledger.State, h *ledger.Host, in *ledger.Incid
 	if hold := fc.dumpHold(h, in, view); hold.Reason != "" {
 		return hold
 	}
-	return fc.bmcHold(s, in, view)
+	return fc.bmcHold(in, view)
 }
 
 // fenceHold returns what forbids a power command for this host now (P6).

@@ -58,7 +58,7 @@ func (fc *fencer) forgetOutlivedBMCOutage(s *ledger.State, in *ledger.Incident, 
 }
 
 // bmcHold returns a hold that postpones the power-off while the host may be about to come back, as its BMC has.
-func (fc *fencer) bmcHold(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
+func (fc *fencer) bmcHold(in *ledger.Incident, view HostView) haven.Hold {
 	left := BMCWaitLeft(fc.now, in, view.BMC)
 	if left <= 0 {
 		return haven.Hold{}

@@ -43,7 +43,7 @@ func writingDump(h *ledger.Host) haven.Hold {
 
 // proveByDump records that a host runs its crash kernel. It then gets no power command and no
 // storage cut, and reboots by itself.
-func (ih *incidentHandler) proveByDump(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
+func (ih *incidentHandler) proveByDump(h *ledger.Host, in *ledger.Incident, view HostView) bool {
 	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.Dump.Proof == "" {
 		return false
 	}

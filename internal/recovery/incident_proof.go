@@ -32,7 +32,7 @@ func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, vie
 
 // proveWithoutDevice records a proof that needs no fence device, and reports whether there is one.
 func (ih *incidentHandler) proveWithoutDevice(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	return ih.proveByWatchdog(s, h, in, view) || ih.proveByDump(s, h, in, view) || ih.proveByLease(s, h, in, view)
+	return ih.proveByWatchdog(s, h, in, view) || ih.proveByDump(h, in, view) || ih.proveByLease(s, h, in, view)
 }
 
 // proveByWatchdog records that the host's watchdog must have reset it, unless a power-off is about to give a
@@ -102,8 +102,8 @@ func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view
 
 // endOpenBoots handles a host that booted without its agent, ran VMs that were started by hand, and is now off. It
 // records that those unregistered boots have ended, so that the VMs no longer wait for the host (P7).
-func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
-	if !h.ConfirmedOff() || !ih.in.Hosts[h.ID].Off || len(ih.inventories.startedByHand(s, h)) == 0 {
+func (ih *incidentHandler) endOpenBoots(h *ledger.Host) {
+	if !h.ConfirmedOff() || !ih.in.Hosts[h.ID].Off || len(ih.inventories.startedByHand(h)) == 0 {
 		return
 	}
 	for _, boot := range OpenBoots(ih.known(h)) {

@@ -162,7 +162,7 @@ func (al *alerter) silentHost(s *ledger.State, failed map[haven.HostID]int) (sil
 	// the more likely cause of a wait, so it comes first.
 	var lit, dark []haven.HostID
 	for _, id := range s.HostIDs() {
-		if d, _ := examineDark(s, &al.cfg, al.known(s.Hosts[id])); d != nil {
+		if d, _ := examineDark(&al.cfg, al.known(s.Hosts[id])); d != nil {
 			dark = append(dark, id)
 		} else {
 			lit = append(lit, id)

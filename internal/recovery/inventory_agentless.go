@@ -17,7 +17,7 @@ import (
 // examineAgentless returns the last known VMs of a host that would count as dark if its machine
 // were inactive too, or nil. It returns nil during the start-up grace period, when the agent may
 // be about to report.
-func (ic *inventoryCache) examineAgentless(s *ledger.State, k *knowledge.Host) *darkHost {
+func (ic *inventoryCache) examineAgentless(k *knowledge.Host) *darkHost {
 	inGrace := slices.ContainsFunc(ic.in.SafetyLimits, func(b haven.Hold) bool { return b.Reason == haven.HoldGrace })
 	if inGrace || k.AgentAliveAfter(ic.now.Add(-ic.cfg.DarkAfter)).Is != haven.No {
 		return nil

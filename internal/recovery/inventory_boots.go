@@ -37,7 +37,7 @@ func (ic *inventoryCache) unregisteredVMs(s *ledger.State, host haven.HostID) (v
 	}
 	left := helperGrace - ic.now.Sub(ic.firstStep)
 	if left <= 0 || !ic.helperMayList(h) {
-		return ic.startedByHand(s, h), true
+		return ic.startedByHand(h), true
 	}
 	ic.handOver(s)
 	ic.addTimer(Timer{Kind: TimerHelperList, Host: host}, left)
@@ -63,7 +63,7 @@ func (sc *stepContext) listingBoot(s *ledger.State, vm *ledger.VM, h *ledger.Hos
 
 // startedByHand returns the VMs that a host last had in boots that never registered, from this
 // master's memory and from heartbeats that may have stopped under an earlier master.
-func (ic *inventoryCache) startedByHand(s *ledger.State, h *ledger.Host) []haven.VMID {
+func (ic *inventoryCache) startedByHand(h *ledger.Host) []haven.VMID {
 	vms, k := ic.helperLists[h.ID].vms, ic.known(h)
 	for _, boot := range OpenBoots(k) {
 		vms = slices.Concat(vms, k.ListedIn(boot))

@@ -97,7 +97,7 @@ func HasCopy(s *ledger.State, cfg *Config, k *knowledge.Host, boot haven.BootID,
 	if vm.MigratesByHand() { // Its target may be any host.
 		return had
 	}
-	if d, _ := examineDark(s, cfg, k); d != nil && d.whyMayHave(s, vm, k.Ledger) == "" {
+	if d, _ := examineDark(cfg, k); d != nil && d.whyMayHave(s, vm, k.Ledger) == "" {
 		return knowledge.Answer{Is: haven.No, Why: knowledge.ByDetector}
 	}
 	return had

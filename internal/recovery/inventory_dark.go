@@ -32,7 +32,7 @@ const (
 
 // examineDark returns what is known about a dark host's VMs, or nil if the host is not dark. If
 // the host is inactive but fails another condition, why is the reason from examineLists.
-func examineDark(s *ledger.State, cfg *Config, k *knowledge.Host) (d *darkHost, why string) {
+func examineDark(cfg *Config, k *knowledge.Host) (d *darkHost, why string) {
 	if !k.Inactive() {
 		return nil, ""
 	}
@@ -83,9 +83,9 @@ func (ic *inventoryCache) dark(s *ledger.State, id haven.HostID) darkResult {
 		return r
 	}
 	k := ic.known(s.Hosts[id])
-	r.host, r.why = examineDark(s, &ic.cfg, k)
+	r.host, r.why = examineDark(&ic.cfg, k)
 	if r.host == nil {
-		r.agentless = ic.examineAgentless(s, k)
+		r.agentless = ic.examineAgentless(k)
 	}
 	if lists := cmp.Or(r.host, r.agentless); lists != nil {
 		lists.listed = map[haven.VMID]bool{}

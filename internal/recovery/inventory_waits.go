@@ -45,7 +45,7 @@ func (ic *inventoryCache) stopWaiting(id haven.VMID) {
 // that (P9).
 func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, unanswered []haven.HostID) string {
 	for _, host := range unanswered {
-		if slices.Contains(ic.startedByHand(s, s.Hosts[host]), id) {
+		if slices.Contains(ic.startedByHand(s.Hosts[host]), id) {
 			return fmt.Sprintf("; it was started by hand on %s, whose agent does not run: start havend there, or confirm that the host is off", host)
 		}
 		if info, ok := ic.replies[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {

@@ -104,7 +104,7 @@ func (fc *fencer) leaseHold(s *ledger.State, h *ledger.Host, in *ledger.Incident
 	if hold := fc.cutHold(s, h, in, view); hold.Reason != "" {
 		return hold
 	}
-	return fc.bmcHold(s, in, view)
+	return fc.bmcHold(in, view)
 }
 
 // whyNoLeaseProof returns why the storage lease of a failed host cannot be expected to give a proof, or "" if it

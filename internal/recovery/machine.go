@@ -204,7 +204,7 @@ func (m *Machine) stepHost(s *ledger.State, h *ledger.Host) {
 	m.responses.trackStorageLoss(h.ID)
 	m.incidents.step(s, h)
 	m.cuts.step(s, h)
-	m.incidents.endOpenBoots(s, h)
+	m.incidents.endOpenBoots(h)
 	m.protection.clearUnswept(s, h)
 }
 

@@ -33,11 +33,11 @@ type HostReport struct {
 
 // CurrentInventory returns the host's inventory if the report is at most maxAge old. Otherwise, and without a report,
 // it returns an empty and incomplete one, whose answer for every VM is unknown.
-func (h *HostReport) CurrentInventory(maxAge time.Duration) haven.Inventory {
-	if h == nil || time.Since(h.At) > maxAge {
+func (r *HostReport) CurrentInventory(maxAge time.Duration) haven.Inventory {
+	if r == nil || time.Since(r.At) > maxAge {
 		return haven.Inventory{}
 	}
-	return h.LastInventory
+	return r.LastInventory
 }
 
 // reportGap is the longest time between two reports of a host that has not been away.
@@ -99,12 +99,12 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 
 // TakenForUnprotected returns the host's running VMs that are missing from the latest list of protected VMs which it
 // has acknowledged. It returns none if it has not acknowledged a list to this master.
-func (h *HostReport) TakenForUnprotected() []haven.VMID {
-	if h.acknowledged == nil {
+func (r *HostReport) TakenForUnprotected() []haven.VMID {
+	if r.acknowledged == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(h.running), func(id haven.VMID) bool {
-		return slices.ContainsFunc(h.acknowledged.VMs, func(vm haven.VMAssignment) bool { return vm.VM == id })
+	return slices.DeleteFunc(slices.Clone(r.running), func(id haven.VMID) bool {
+		return slices.ContainsFunc(r.acknowledged.VMs, func(vm haven.VMAssignment) bool { return vm.VM == id })
 	})
 }
 
