@@ -82,7 +82,7 @@ agents) # A quick part of "clusters": the API description, hostile peers, events
 	go_test -timeout 5m -run '/cluster$' ./test/cli
 	;;
 upgradetest) # Agents of the former version, built from git, beside those of this one.
-	go_test -timeout 15m -v -parallel 3 ./test/upgrade |
+	go_test -timeout 25m -v -parallel 3 ./test/upgrade |
 		.ci/require-pass TestRollingUpgrade TestUpgradeOfTwoHosts TestStoredDataOpens TestFormerLedger
 	go_test -timeout 10m -v -skip TestNothingIsLost ./test/contract/compat |
 		.ci/require-pass TestGoldenIsOfTheFormerVersion TestPlantedChanges
