@@ -123,6 +123,7 @@ type options struct {
 	ownStorageDevice func(lab.HostInfo) string
 	// programs is where other builds of the programs are; empty is as shipped.
 	programs string
+	former   bool // The programs are those of the former version.
 	// env is the environment of a host's programs.
 	env func(lab.HostInfo) ([]string, error)
 }
@@ -222,6 +223,9 @@ func (s *site) writeConfigs(infos []lab.HostInfo, o options, gossip string) erro
 	if !o.guarded {
 		o.more = withoutEnforcedGuard(o.more)
 	}
+	if !o.former { // That version does not know the key.
+		o.fencing = "pulled_plug: operator\n" + o.fencing
+	}
 	var y strings.Builder
 	fmt.Fprintf(&y, `
 cluster: lab
@@ -233,7 +237,6 @@ heartbeat: {stores: [%s]}
 detection: {%s}
 fencing:
   action: %s
-  pulled_plug: operator
   levels: %s
   devices: {%s}
 %s

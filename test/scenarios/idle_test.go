@@ -43,7 +43,7 @@ func TestIdleCost(t *testing.T) {
 func newIdleSite(t *testing.T, programs string) *gauge {
 	t.Helper()
 	s := newSite(t, options{
-		programs: programs, level: "info", action: "reboot",
+		programs: programs, former: programs != binaries, level: "info", action: "reboot",
 		more: "response: {shutdown: {restart_after: 10m, fence: true}}\n" + enforced,
 	})
 	for _, h := range s.lab.Hosts() {
