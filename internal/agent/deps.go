@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/core/inventory"
 	"github.com/haven-ha/haven/internal/agent/core/notices"
+	"github.com/haven-ha/haven/internal/agent/host/guestwatch"
 	"github.com/haven-ha/haven/internal/agent/host/imageowner"
 	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/host/report"
@@ -178,6 +179,8 @@ type Hypervisor struct {
 	Stopper vms.Stopper
 	// Guests checks whether guests are responsive.
 	Guests vms.Guests
+	// GuestObserver looks at the guests from outside.
+	GuestObserver guestwatch.Observer `dep:"optional"`
 	// Remediator remediates VMs as their policies say.
 	Remediator vms.Remediator
 	// Migrator migrates running VMs.

@@ -178,6 +178,9 @@ const (
 	// locked, and when firmware state was read. From this level on, every start is checked, however old the VM's record is.
 	EvidenceLevel = 8
 
+	// GuestStatusLevel is the level from which the ledger has each guest's usual traffic, and whether it works after a move.
+	GuestStatusLevel = 8
+
 	// LastHeartbeatLevel is the level from which a VM can be FreedByHostShutdown.
 	LastHeartbeatLevel = 8
 

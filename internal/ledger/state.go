@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/hostinfo/gueststatus"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -300,6 +301,10 @@ type VM struct {
 	SnapshotMetadata HistoryCopy `json:"history,omitzero" level:"4"`
 	// Outages lists the recent periods in which the VM was down, oldest first.
 	Outages []Outage `json:"outages,omitempty" level:"3"`
+	// Baseline is the traffic that its guest usually has.
+	Baseline gueststatus.Baseline `json:"baseline,omitzero" level:"8"`
+	// Verification is that of its latest restart or migration; see [VM.CurrentVerification].
+	Verification *Verification `json:"verification,omitempty" level:"8"`
 }
 
 // OrderRecord is an order and its status.

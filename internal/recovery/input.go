@@ -1,10 +1,13 @@
 package recovery
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
+	"github.com/haven-ha/haven/internal/hostinfo/gueststatus"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery/knowledge"
@@ -117,6 +120,8 @@ type HostView struct {
 	// HungGuests lists the running VMs whose guests fail the health check. Only VMs whose policy enables it are
 	// checked.
 	HungGuests []haven.VMID
+	// Guests has what the host sees of its running VMs, sorted by VM. It is never modified. Read it through GuestReport.
+	Guests []gueststatus.Report
 	// DiskFaults are the disks of its VMs whose requests keep failing, sorted by VM.
 	DiskFaults []haven.DiskFault
 	// RefusalReason is why the agent accepts no start orders now, or empty.
@@ -188,6 +193,16 @@ func (v HostView) CurrentOrders() []haven.OrderReport {
 
 // LastOrders returns the status of the start orders in the last report, however old.
 func (v HostView) LastOrders() []haven.OrderReport { return v.RawOrders }
+
+// GuestReport returns what the host reports now about the guest of a VM. found is false if it is not connected, or
+// does not watch that guest.
+func (v HostView) GuestReport(id haven.VMID) (_ gueststatus.Report, found bool) {
+	i, found := slices.BinarySearchFunc(v.Guests, id, func(r gueststatus.Report, id haven.VMID) int { return cmp.Compare(r.VM, id) })
+	if !found || !v.Connected {
+		return gueststatus.Report{}, false
+	}
+	return v.Guests[i], true
+}
 
 // Known returns what is known about the host at the time now. h is its record in the ledger, and liveness is
 // Config.DarkAfter.
