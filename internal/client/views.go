@@ -198,6 +198,8 @@ type VM struct {
 	FailoverProblems []FailoverProblem `json:"failover_problems,omitempty"`
 	// Readiness says whether the VM would be restarted. Unlike Failover, it also considers fencing, the quorum and capacity.
 	Readiness *VMReadiness `json:"readiness,omitempty"`
+	// Guest says whether its guest works. It is nil for a VM that does not run.
+	Guest *GuestStatus `json:"guest,omitempty"`
 	// NetworkProblem is set while one of its networks is down on its host. NetworkResponse says
 	// whether Haven moves it.
 	NetworkProblem  string `json:"network_problem,omitempty"`
