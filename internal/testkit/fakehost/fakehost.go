@@ -54,7 +54,7 @@ func (h Host) Hypervisor(d *agent.Deps) *agent.Hypervisor {
 	return &agent.Hypervisor{
 		Libvirt: h.Libvirt, Stopper: h.Libvirt, Guests: h.Libvirt, Remediator: h.Libvirt, Migrator: h.Libvirt,
 		Needs: virt, WritableDisks: virt.WritableDisks, BackingFiles: virt.backingFiles,
-		Firmware: state, Histories: noHistories{}, GuestNetworks: uplinks{},
+		Firmware: state, Histories: noHistories{}, GuestNetworks: uplinks{}, GuestObserver: h.Machine.GuestObserver(),
 
 		Dormant:    func(context.Context) ([]haven.VMID, error) { return h.Machine.Dormant() },
 		Unmounted:  h.Storage.Unmounted,

@@ -208,6 +208,7 @@ func (c *Cluster) HealAll() {
 			b.repair()
 			b.recordPower(true)
 		}
+		h.unplugUplink(false)
 		h.HangDisk(false)
 		h.Freeze(false)
 		h.HangLibvirt(false)

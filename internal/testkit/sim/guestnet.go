@@ -25,9 +25,10 @@ const (
 
 // guestUplink is a host's port on the guests' switch.
 type guestUplink struct {
-	mu    sync.Mutex
-	fault UplinkFault
-	queue []ether.Frame
+	mu        sync.Mutex
+	fault     UplinkFault
+	unplugged bool // see Silence
+	queue     []ether.Frame
 }
 
 const uplinkQueue = 64
@@ -37,9 +38,21 @@ func (c *Cluster) BreakUplink(h *Host, f UplinkFault) {
 	if c.recordFault(f != "", h, "its guests' uplink "+string(f)); f != "" {
 		c.undoOnce(func() { c.BreakUplink(h, "") })
 	}
-	h.uplink.mu.Lock()
-	defer h.uplink.mu.Unlock()
-	h.uplink.fault = f
+	h.changeUplink(func(u *guestUplink) { u.fault = f })
+}
+
+// unplugUplink stops the traffic of a host's guests along with its other cables, or lets it pass again.
+func (h *Host) unplugUplink(unplugged bool) {
+	h.changeUplink(func(u *guestUplink) { u.unplugged = unplugged })
+}
+
+// changeUplink applies a change to the guests' traffic too. No client gets an answer if one direction is lost.
+func (h *Host) changeUplink(change func(*guestUplink)) {
+	u := &h.uplink
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	change(u)
+	h.Machine.CutUplink(u.fault != "" || u.unplugged)
 }
 
 // UplinkFault returns the present fault of the host's uplink.

@@ -284,6 +284,7 @@ func (h *Host) Freeze(frozen bool) {
 	h.thawed.Store(&thawed)
 	h.net.Freeze(true)
 	h.Machine.Hang(true)
+	h.Machine.FreezeGuests(true)
 }
 
 func (h *Host) thaw() {
@@ -292,6 +293,7 @@ func (h *Host) thaw() {
 		hung := h.libHung
 		h.mu.Unlock()
 		h.Machine.Hang(hung)
+		h.Machine.FreezeGuests(false)
 		h.net.Freeze(false)
 		close(*thawed)
 	}
@@ -459,6 +461,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 			DiskErrors: diskHistories{l}, IOTimeout: l.ioTimeout,
 		}.Hypervisor(&d)
 		d.Hypervisor.GuestNetworks = guestPort{l}
+		d.Hypervisor.GuestObserver = guestObserver{l, h.Machine.GuestObserver()}
 		d.Hypervisor.Starts = l.checkStarts(d.Hypervisor.Starts)
 		p.connectGuard(d.Hypervisor.Guard)
 		d.Hypervisor.Reset = func() error { return h.resetItself(l) }

@@ -1,9 +1,8 @@
 package sim
 
 import (
-	"bytes"
-
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
 // With Scenario.Datastores, every VM with an even number needs this bridge and this network filter.
@@ -20,8 +19,7 @@ func (c *Cluster) withRequirements(xml []byte, n int) []byte {
 	} else if !c.s.GuestNetwork {
 		return xml
 	}
-	nic := "<interface type='bridge'><source bridge='" + guestBridge + "'/>" + filter + "</interface>"
-	return bytes.Replace(xml, []byte("</devices>"), []byte(nic+"</devices>"), 1)
+	return world.WithInterface(xml, VMID(n), guestBridge, filter)
 }
 
 // RemoveBridge takes the guests' bridge from a host, or gives it back.

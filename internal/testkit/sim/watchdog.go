@@ -254,9 +254,11 @@ func (c *Cluster) declared() bool {
 	return n == len(c.memberHypervisors())
 }
 
-// Silence cuts a running machine off from the network and the stores. Its BMC stays reachable.
+// Silence cuts a running machine off from the network and the stores, and its guests from their clients. Its BMC
+// stays reachable.
 func (c *Cluster) Silence(h *Host, on bool) {
 	c.Isolate(h, on)
+	h.unplugUplink(on)
 	fault := StoreFault("")
 	if on {
 		fault = StoreHangs

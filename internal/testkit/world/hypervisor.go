@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -58,6 +59,7 @@ func parse(data []byte) (*vm, error) {
 		HasPolicy: facts.HasPolicy, Manager: libvirt.ManagerOf(data, true), MACs: parsed.MACs,
 	}}
 	v.setXML(slices.Clone(data))
+	v.nics = nicsOf(id, facts.Needs.Connected, strings.Fields(parsed.MACs))
 	return v, nil
 }
 

@@ -203,6 +203,9 @@ func (h *Hypervisor) leave(ctx context.Context, id haven.VMID) (*vm, time.Durati
 	if v == nil || v.info.State != haven.VMRunning {
 		return nil, 0, errors.New("it does not run here")
 	}
+	if v.qemu.hangs() {
+		return nil, 0, errQEMUHangs
+	}
 	v.info.State, v.info.Reason = haven.VMMigrating, ""
 	h.m.tell(VMMoves, v, "", "%s begins to move from %s", v.info.Name, h.m.id)
 	h.m.hint()
@@ -248,6 +251,7 @@ func (h *Hypervisor) handOver(v *vm, to haven.HostID, failed error) error {
 	if failed == nil {
 		there := target.vms[v.info.ID]
 		if target.on && target.hung == nil && !target.down && !h.m.down && there != nil && there.info.State == haven.VMIncoming {
+			there.boot = v.boot
 			there.info.State, there.info.Reason = haven.VMPaused, arrived
 			target.hint()
 			return h.m.giveAway(v)

@@ -65,6 +65,9 @@ func (h *Hypervisor) shutDown(v *vm) {
 	if slices.ContainsFunc(v.disks, h.m.gated) { // The guest cannot flush its disks.
 		return
 	}
+	if v.qemu.hangs() {
+		return
+	}
 	if h.m.on && h.m.boot == h.boot && h.m.vms[v.info.ID] == v && v.info.State == haven.VMRunning {
 		h.m.end(v, "shutdown")
 	}

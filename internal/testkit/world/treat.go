@@ -36,5 +36,8 @@ func (h *Hypervisor) Reset(ctx context.Context, id haven.VMID) error {
 	h.m.w.mu.Lock()
 	defer h.m.w.mu.Unlock()
 	h.m.w.silent = slices.DeleteFunc(h.m.w.silent, func(silent haven.VMID) bool { return silent == id })
+	if v := h.m.vms[id]; v != nil {
+		h.m.w.reset(v)
+	}
 	return nil
 }

@@ -34,6 +34,10 @@ type World struct {
 	newest     map[haven.VMID]string // the image with the newest data of each VM that has changed its disk
 	writes     int64                 // the storage's clock
 	lastRun    map[haven.VMID]Event  // each VM's latest VMRuns
+
+	guests    map[haven.VMID]Guest // see SetGuest
+	hasGuests bool                 // a VM has had an interface or a Guest, so that runGuests has work
+	second    int64                // the Unix time up to which the guests have executed
 }
 
 // Kind says what an event is about.
@@ -88,6 +92,7 @@ func Observed(observe func(Event)) *World {
 	return &World{
 		machines: map[haven.HostID]*Machine{}, starts: map[haven.VMID]int{}, locked: map[haven.VMID]staleLock{}, users: map[string][]*Machine{}, observe: observe,
 		images: map[string]image{}, newest: map[haven.VMID]string{}, lastRun: map[haven.VMID]Event{},
+		guests: map[haven.VMID]Guest{},
 	}
 }
 
@@ -135,6 +140,10 @@ type Machine struct {
 
 	shutdownErr error                  // see RefuseShutdowns
 	gate        func(disk string) bool // see SetGate
+
+	frozen      bool        // see FreezeGuests
+	bridgeFault BridgeFault // see BreakBridge
+	uplinkCut   bool        // see CutUplink
 }
 
 type vm struct {
@@ -150,11 +159,17 @@ type vm struct {
 	savedInRun int
 	// resumed is set if its latest run began from saved memory.
 	resumed bool
+
+	nics []nic
+	boot guestBoot
+	qemu *qemu // of its latest run on this machine; never nil once it is defined
 }
 
 // define puts a VM on a machine. The world is locked.
 func (m *Machine) define(v *vm) {
 	m.vms[v.info.ID] = v
+	v.qemu = &qemu{}
+	m.w.hasGuests = m.w.hasGuests || len(v.nics) > 0
 	for _, disk := range v.disks {
 		if !slices.Contains(m.w.users[disk], m) {
 			m.w.users[disk] = append(m.w.users[disk], m)
@@ -298,7 +313,13 @@ func (m *Machine) Autostart(id haven.VMID, on bool) {
 
 // run starts a VM and checks for safety violations. The caller holds the world's lock.
 func (m *Machine) run(v *vm, how How) {
+	m.w.runGuests()
 	m.checkMemory(v, how)
+	v.qemu = &qemu{}
+	v.boot = m.w.guests[v.info.ID].boot()
+	if v.resumed {
+		v.boot.age = v.boot.servicesUp + firstFramesTake
+	}
 	m.runs++
 	v.guestDisk, v.copyTo = guestDisk{run: m.runs}, ""
 	v.info.State, v.info.Reason, v.info.ManagedSave, v.overtaken = haven.VMRunning, "booted", false, false
@@ -454,6 +475,8 @@ func (w *World) beginMove(id haven.VMID, from, to *Machine, bare bool) (src, dst
 		return nil, nil, errors.New("a machine does not answer")
 	case src == nil || src.info.State != haven.VMRunning:
 		return nil, nil, errors.New("it does not run there")
+	case src.qemu.hangs():
+		return nil, nil, errQEMUHangs
 	case from.denied(src.disks...) != nil || to.denied(src.disks...) != nil:
 		return nil, nil, errors.New("a machine is cut off from its disks")
 	case old != nil && old.info.State.Present():
@@ -483,6 +506,7 @@ func (w *World) switchOver(src, dst *vm, from, to *Machine) error {
 	defer to.hint()
 	switch {
 	case leaves && arrives && from.hung == nil && to.hung == nil && !from.down && !to.down:
+		dst.boot = src.boot
 		src.info.State, src.info.Reason = haven.VMPaused, handedOver
 		dst.info.State, dst.info.Reason = haven.VMRunning, "migrated"
 		from.tell(VMLeaves, src, "", "%s is handed over by %s", src.info.Name, from.id)
