@@ -9,6 +9,9 @@ type Report struct {
 	// Baseline and Result are valid only for this epoch.
 	Epoch  haven.Epoch `json:"epoch,omitempty"`
 	Status Status      `json:"status,omitzero"`
+	// Reached has the paths on which unicast IP from beyond the host has lately reached the guest on this host. It shows
+	// that the host does not cut its guests off from them.
+	Reached []Path `json:"reached,omitempty"`
 	// Baseline is what the ledger should have. While the guest is being verified or does not work, it is the one that
 	// the ledger has already. It is nil until the host has watched the guest for long enough to replace that.
 	Baseline *Baseline `json:"baseline,omitempty"`
