@@ -55,6 +55,7 @@ const (
 	HoldRunsTwice      = "runs-twice"      // the VM was seen on two hosts, or another VM writes to its disk
 	HoldDiskInUse      = "disk-in-use"     // the VM is not started, because another VM writes to its disk
 	HoldStartFailed    = "start-failed"    // the VM's last start did not succeed, and is tried again
+	HoldCrashes        = "vm-crashes"      // the VM has crashed again, and restarts after a pause
 	HoldLocked         = "disk-locked"     // another process holds a lock on the VM's disks
 	HoldStartAfter     = "start-after"     // it waits for other VMs to be ready, as its policy says
 	HoldNeedsOperator  = "needs-operator"  // attempts are used up

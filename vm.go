@@ -74,6 +74,8 @@ type VMInfo struct {
 	ManagedSave bool `json:"managed_save,omitempty"`
 	// Signal names, for people, the signal that ended a crashed VM's process and its sender, if they are known.
 	Signal string `json:"signal,omitempty"`
+	// Panicked is set if a VM has crashed because its guest reported a panic. It is not set if that is unknown.
+	Panicked bool `json:"panicked,omitempty"`
 	// FullDisk is the image that had no space left, if the VM is paused for that reason. It is empty if the
 	// cause of a pause is another one, or unknown.
 	FullDisk string `json:"full_disk,omitempty"`

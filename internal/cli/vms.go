@@ -54,7 +54,7 @@ Without a master, it shows what this host last knew of the protected VMs.`,
 // withoutRepeats clears the other explanations of a VM that cannot start, because its hold gives the cause and the
 // fix.
 func withoutRepeats(v client.VM) client.VM {
-	if v.Phase != "owned" && slices.Contains([]string{haven.HoldStartFailed, haven.HoldNoHost, haven.HoldLocked}, v.Hold.Reason) {
+	if v.Phase != "owned" && slices.Contains([]string{haven.HoldStartFailed, haven.HoldCrashes, haven.HoldNoHost, haven.HoldLocked}, v.Hold.Reason) {
 		v.Why, v.FailoverProblems, v.Obstacles, v.Readiness = "", nil, nil, nil
 	}
 	return v

@@ -257,7 +257,7 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 	}
 	if left := rs.pause(vm, next); left > 0 {
 		if vm.Freed.By == ledger.FreedByGone { // No start has failed, so no hold explains the wait yet.
-			rs.holdVM(vm, haven.Hold{Reason: haven.HoldStartFailed, Detail: fmt.Sprintf("it stopped unexpectedly again (%s), and restarts after %s", vm.Freed.Detail, plain.Duration(next.pause))})
+			rs.holdVM(vm, haven.Hold{Reason: haven.HoldCrashes, Detail: fmt.Sprintf("it stopped unexpectedly again (%s), and restarts after %s", vm.Freed.Detail, plain.Duration(next.pause))})
 		}
 		rs.addTimer(Timer{Kind: TimerStartRetry, VM: vm.Name}, left)
 		return false

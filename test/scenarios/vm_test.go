@@ -104,7 +104,7 @@ func (s *site) crashLoop(home *lab.Host) {
 			s.kill(g)
 		}
 		if len(on) == 4 {
-			v = s.vm(30*time.Second, g, "waiting for its next start", func(v client.VM) bool { return v.Hold.Reason == haven.HoldStartFailed })
+			v = s.vm(30*time.Second, g, "waiting for its next start", func(v client.VM) bool { return v.Hold.Reason == haven.HoldCrashes })
 			s.t.Logf("after %d ends: %s", len(on), v.Hold.Detail)
 		}
 	}

@@ -245,6 +245,12 @@ var table = map[string]Row{
 		Advice:  Advice{"Haven tries again by itself. Fix the error that 'haven vms' shows; to try at once, run", "haven vm retry {vm}"},
 		Manual:  Manual{"VM", "Its last start failed. Haven [retries](placement.md#failed-starts).", "Fix the error shown in `haven vms`. `haven vm retry` retries at once."},
 	},
+	haven.HoldCrashes: {
+		Title:   "the VM keeps crashing",
+		EndedBy: "a restart after a pause, or 'haven vm shutdown'",
+		Advice:  Advice{Text: "Haven restarts {vm} after a pause. Look for the cause on its console, and in QEMU's log in /var/log/libvirt/qemu."},
+		Manual:  Manual{"VM", "It starts, but has crashed again. Haven [restarts it](placement.md#failed-starts) after a pause.", "Look at its console and QEMU's log. `haven vm shutdown` keeps it off."},
+	},
 	haven.HoldAfterOutage: {
 		Title:   "the host has not returned from an outage",
 		EndedBy: "the host's return, or the end of the wait",
