@@ -86,7 +86,7 @@ func (b *vmBatch) request(ctx context.Context, action string, act client.Act, do
 				b.recordError(j, err)
 				break
 			}
-			b.show(j, "waiting for its host, which is starting other VMs")
+			b.show(j, "waiting for its host, which is starting VMs")
 		}
 	}
 }

@@ -31,7 +31,8 @@ A guest may ignore the request, and Haven then leaves it running. --wait asks
 it again while it waits. --force powers the VM off at once, as pulling its plug
 would, so unsaved data is lost.
 
-For a VM that is still waiting after 'haven vm start', this cancels the start.
+For a VM that waits for a start or a restart, as between two crashes, this
+cancels that start.
 
 With several VMs, a mistyped name changes nothing. If one VM is refused, the
 others go on, and the command fails at the end.`,

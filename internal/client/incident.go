@@ -87,7 +87,7 @@ type FenceAttempt struct {
 type IncidentVM struct {
 	VM          haven.VMID        `json:"vm"`
 	Name        string            `json:"name"`
-	Phase       string            `json:"phase"`
+	Phase       string            `json:"phase"` // as in VM, or stopped if an operator cancelled its restart
 	Owner       haven.HostID      `json:"owner"`
 	Epoch       haven.Epoch       `json:"epoch"`
 	OrderedAt   time.Time         `json:"ordered_at,omitzero"`

@@ -319,6 +319,10 @@ func powerEventsHistory() (all []happened) {
 	fence("i6", "f", "f1")
 	add(sending("i6"), ended("i6", true), boot("f", 2), CloseIncident{ID: "i6", Outcome: "rebooted", Entry: line("closed")})
 	add(opened("i7", "f", "f2"), note("i7", haven.StepConfirmed), proved("i7", "f", "f2"), powerOn("i7"))
+
+	// A VM crashes, and an operator shuts it down before its restart.
+	add(protect(vm2, "g", "g1"), FreeVM{VM: vm2, Epoch: 1, Host: "g", Boot: "g1", At: stamp})
+	add(StopVM{VM: vm2, Epoch: 1, By: "op", At: stamp.Add(time.Second)})
 	return all
 }
 

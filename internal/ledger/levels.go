@@ -195,6 +195,9 @@ const (
 	// under way, and an operator cannot accept a pulled plug yet.
 	PulledPlugLevel = 8
 
+	// stopWaitingLevel is the level from which StopVM also cancels the restart of a VM that has gone down.
+	stopWaitingLevel = 8
+
 	// savedMemoryLevel is the level from which a start order may resume saved memory.
 	savedMemoryLevel = 8
 

@@ -72,3 +72,41 @@ func TestOperatorsStopMoveAndStartVMs(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) { tryOne(t, tt.before, tt.do, tt.rejected, tt.check) })
 	}
 }
+
+func TestShutdownCancelsARestart(t *testing.T) {
+	running := with([]Command{Found{Cluster: "c", Generation: 1}}, operatedHistory()[:4]...)
+	crash := FreeVM{VM: operatedVM, Epoch: 1, Host: "x", Boot: "x1", At: stamp}
+	upgraded := slices.Clip(with(running, RaiseLevel{Level: stopWaitingLevel, At: stamp}))
+	crashed := slices.Clip(with(upgraded, crash))
+	reboot := RegisterHost{Host: "x", Boot: "x2", State: "sx", Incarnation: 2, Level: Newest, At: stamp}
+	migrates := ObserveVM{VM: operatedVM, Epoch: 1, Host: "x", Boot: "x1", Desired: DesiredRunning, Migrating: true}
+	giveUp := GiveUpVM{VM: operatedVM, Epoch: 1, Why: "it crashes", At: stamp}
+	mayRunOutside := giveUp
+	mayRunOutside.Restored = true
+	staysOff := func(s *State) string {
+		vm := s.VMs[operatedVM]
+		if !vm.IsStopped() || vm.Owner != "x" || vm.OwnerBoot != s.Hosts["x"].Boot || vm.GaveUp != nil || vm.Incident != "" {
+			return "the VM is not simply stopped on its last host"
+		}
+		if vm.InOutage() || !vm.Outages[0].EndedByStop() {
+			return "its outage goes on"
+		}
+		return ""
+	}
+	for _, tt := range []struct {
+		name     string
+		before   []Command
+		rejected string
+	}{
+		{"after a crash", crashed, ""},
+		{"after Haven has given up", with(crashed, giveUp), ""},
+		{"after its host's reboot", with(upgraded, reboot), ""},
+		{"after its host's death", with(upgraded, opened("i1", "x", "x1"), note("i1", haven.StepConfirmed), proved("i1", "x", "x1")), ""},
+		{"not below its level", with(running, crash), "being started"},
+		{"not if it went down migrating", with(upgraded, migrates, reboot), "changed meanwhile"},
+		{"not if it may run outside the cluster", with(crashed, mayRunOutside), "being started"},
+	} {
+		stop := StopVM{VM: operatedVM, Epoch: 1, By: "op", At: stamp.Add(time.Minute)}
+		t.Run(tt.name, func(t *testing.T) { tryOne(t, tt.before, stop, tt.rejected, staysOff) })
+	}
+}

@@ -17,7 +17,7 @@ type Outage struct {
 	Until    time.Time        `json:"until,omitzero"` // zero while it lasts
 	Cause    FreedBy          `json:"cause"`
 	Host     haven.HostID     `json:"host"`
-	To       haven.HostID     `json:"to,omitempty"`
+	To       haven.HostID     `json:"to,omitempty"` // where it ran again; see EndedByStop
 	Incident haven.IncidentID `json:"incident,omitempty"`
 	// Boot is the one in which the VM ran, and Noticed is when it was freed.
 	Boot    haven.BootID `json:"boot,omitempty" level:"4"`
@@ -34,8 +34,19 @@ func (o Outage) CausedByHost() bool {
 	return o.Cause == FreedByProof || o.Cause == FreedByReboot || o.Cause == FreedByFence || o.Cause == FreedByHostShutdown
 }
 
-// InOutage reports whether a VM went down while it was meant to run, and has not run since.
-func (vm *VM) InOutage() bool { return len(vm.Outages) > 0 && vm.Outages[len(vm.Outages)-1].To == "" }
+// Lasts reports whether the VM is still down.
+func (o Outage) Lasts() bool { return o.To == "" && o.Until.IsZero() }
+
+// EndedByStop reports whether an operator has shut the VM down before it ran again.
+func (o Outage) EndedByStop() bool { return o.To == "" && !o.Until.IsZero() }
+
+// InOutage reports whether a VM went down while it was meant to run, and has neither run nor been shut down since.
+func (vm *VM) InOutage() bool { return len(vm.Outages) > 0 && vm.Outages[len(vm.Outages)-1].Lasts() }
+
+// StoppedBeforeRestart reports whether an operator has shut a VM down while it waited for its restart in an incident.
+func (vm *VM) StoppedBeforeRestart(id haven.IncidentID) bool {
+	return slices.ContainsFunc(vm.Outages, func(o Outage) bool { return o.Incident == id && o.EndedByStop() })
+}
 
 // WentDownMigrating reports whether a VM has not run since it went down during a migration. It may then have run on
 // the target unseen, so its last host's definition cannot rule out a change of its disks (P10).
@@ -138,14 +149,13 @@ func (s *State) silenceStart(decisions []Decision, why Freed, in *Incident) time
 	return since
 }
 
-// endOutage records that a VM runs again, if it was down.
+// endOutage records that a VM which was down runs again on a host or, without a host, that it is to stay off.
 func (vm *VM) endOutage(host haven.HostID, at time.Time) {
-	n := len(vm.Outages)
-	if n == 0 || vm.Outages[n-1].To != "" {
+	if !vm.InOutage() {
 		return
 	}
 	vm.Outages = slices.Clone(vm.Outages)
-	o := &vm.Outages[n-1]
+	o := &vm.Outages[len(vm.Outages)-1]
 	if o.Until, o.To = at, host; at.Before(o.From) {
 		o.Until = o.From
 	}

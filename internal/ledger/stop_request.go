@@ -19,7 +19,7 @@ func (vm *VM) StopRequested() bool {
 }
 
 // StopVM records an operator's request to shut a VM down, before its host is asked. For a VM that
-// still waits after a [StartVM], it cancels that start.
+// waits for a start, it cancels that start; see [State.StartCancellable].
 type StopVM struct {
 	VM    haven.VMID  `json:"vm"`
 	Epoch haven.Epoch `json:"epoch"`
@@ -61,14 +61,15 @@ func (c StopVM) apply(s *State, _ Position) error {
 	s.markLeftoverDefinition(vm, vm.Owner, vm.LastHost)
 	vm.Phase, vm.Desired, vm.Owner, vm.OwnerBoot = PhaseOwned, DesiredStopped, vm.LastHost, s.Hosts[vm.LastHost].Boot
 	vm.Freed, vm.Hold, vm.QueuedAt = nil, haven.Hold{}, time.Time{}
+	vm.Incident = ""
+	vm.endOutage("", c.At)
 	vm.resetAttempts()
 	return nil
 }
 
-// StartCancellable reports whether a VM waits for a start that an operator requested, and has not run
-// since it was stopped.
+// StartCancellable reports whether a VM waits for a start, and may be recorded as stopped on its last host instead.
 func (s *State) StartCancellable(vm *VM) bool {
-	if vm.Phase != PhaseFreed || vm.Incident != "" || vm.MayRunUnseen() || vm.Revision.Outdated || s.Hosts[vm.LastHost] == nil {
+	if vm.Phase != PhaseFreed || vm.MayRunUnseen() || vm.Revision.Outdated || s.Hosts[vm.LastHost] == nil {
 		return false
 	}
 	// A stopped VM has its last host's definition, which must not replace one that an operator chose (P10).
@@ -76,7 +77,27 @@ func (s *State) StartCancellable(vm *VM) bool {
 		return false
 	}
 	by := vm.Freed.By
-	return !vm.InOutage() && (by == FreedByOperator || by == FreedByRefusal || by == FreedByFailure)
+	neverRan := by == FreedByOperator || by == FreedByRefusal || by == FreedByFailure
+	if vm.Incident == "" && !vm.InOutage() && neverRan {
+		return true // An operator asked for the start of a stopped VM.
+	}
+	return s.Level >= stopWaitingLevel && s.endedOnLastHost(vm, neverRan)
+}
+
+// endedOnLastHost reports whether as much is known about a VM that has gone down as about one that went down
+// during a request to shut it down: its last run was on LastHost (P1), with the recorded disks (P10). neverRan is set
+// if its latest start, on whichever host, is known not to have begun.
+func (s *State) endedOnLastHost(vm *VM, neverRan bool) bool {
+	if vm.InAnyMigration() || vm.WentDownMigrating() {
+		return false
+	}
+	if r := vm.Revision; r.Arrived || r.Seen.Copying || r.Superseded != "" || len(r.Unlocked) > 0 {
+		return false
+	}
+	if in := s.Incidents[vm.Incident]; in != nil && in.Host != vm.LastHost {
+		return false // It may have run on a host that failed before it reported the start.
+	}
+	return neverRan || vm.Owner == vm.LastHost
 }
 
 func (c WithdrawStop) apply(s *State, _ Position) error {

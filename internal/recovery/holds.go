@@ -55,7 +55,7 @@ func Holds(s *ledger.State, safetyLimits []haven.Hold) []Held {
 	}
 	var held []*ledger.VM // Only these few are sorted.
 	for _, vm := range s.VMs {
-		if vm.Hold.Reason != "" {
+		if vm.Hold.Reason != "" && !KeptOff(s, vm) {
 			held = append(held, vm)
 		}
 	}

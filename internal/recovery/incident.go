@@ -251,7 +251,7 @@ func (ih *incidentHandler) advanceProved(s *ledger.State, in *ledger.Incident) {
 	for _, id := range in.VMs {
 		vm := s.VMs[id]
 		switch {
-		case vm == nil:
+		case vm == nil, vm.StoppedBeforeRestart(in.ID):
 		case vm.Phase == ledger.PhaseOwned:
 			running++
 		case vm.Incident != in.ID || vm.Desired != ledger.DesiredRunning: // It belongs to another incident, or should not run.

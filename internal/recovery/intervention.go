@@ -50,7 +50,7 @@ func (al *alerter) interventions(s *ledger.State) []Intervention {
 	for _, vm := range s.VMs {
 		_, lost := failed[vm.Owner]
 		blocked := lost || vm.Hold.Reason != ""
-		if blocked && vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
+		if blocked && vm.Desired == ledger.DesiredRunning && !vm.Unprotected && !KeptOff(s, vm) {
 			waiting = append(waiting, vm)
 		}
 	}

@@ -41,6 +41,23 @@ func StaysOffAfterFailure(s *ledger.State, vm *ledger.VM) bool {
 	return vm.StopRequested() || s.PolicyOf(vm).Priority == haven.PriorityOff
 }
 
+// KeptOff reports whether a VM is down, and an operator has accepted that by giving it the priority off: while it
+// was down, or between two crashes. It then counts as stopped. A VM that had that priority all along counts as down.
+func KeptOff(s *ledger.State, vm *ledger.VM) bool {
+	override := s.Overrides[vm.ID]
+	if vm.Phase != ledger.PhaseFreed || vm.MayRunUnseen() || override == nil || override.Policy.Priority != haven.PriorityOff {
+		return false
+	}
+	troubleSince := vm.QueuedAt
+	if n := len(vm.Outages); n > 1 {
+		previous := vm.Outages[n-2]
+		if previous.Cause == ledger.FreedByGone && vm.QueuedAt.Sub(previous.Until) < ledger.AttemptsWindow {
+			troubleSince = previous.From
+		}
+	}
+	return override.At.After(troubleSince)
+}
+
 // LeftOffBy returns the VMs that went down with the host of an incident and are not restarted, because an operator
 // had asked them to shut down.
 func LeftOffBy(s *ledger.State, in *ledger.Incident) (vms []*ledger.VM) {
@@ -228,7 +245,7 @@ func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info ha
 }
 
 // CheckStaysOff returns an error if a VM that is not active on its host may be running elsewhere, or will be
-// restarted. cancel is true if an operator has requested a start, which the caller must cancel to keep the VM off.
+// restarted. cancel is true if the VM waits for a start, which the caller must cancel to keep the VM off.
 func CheckStaysOff(s *ledger.State, in Input, cfg Config, host haven.HostID, id haven.VMID) (cancel bool, err error) {
 	if err := checkInventories(s, in, id); err != nil {
 		return false, err
@@ -239,6 +256,8 @@ func CheckStaysOff(s *ledger.State, in Input, cfg Config, host haven.HostID, id 
 	switch vm := s.VMs[id]; {
 	case vm == nil || vm.IsStopped() || vm.Unprotected:
 		return false, nil
+	case vm.Hold.Reason == haven.HoldContradiction || vm.Hold.Reason == haven.HoldLeaseRevoked:
+		return false, fmt.Errorf("it may still be running on its former host (see 'haven explain %s')", vmArgument(vm.Name))
 	case s.StartCancellable(vm):
 		return true, nil
 	case vm.Phase == ledger.PhaseOrdered || vm.InAnyMigration():

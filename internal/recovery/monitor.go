@@ -157,8 +157,19 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 	case vanishedInStart:
 		mon.freeGone(vm, "a snapshot revert or a restart by hand failed or was refused", true)
 	case vanishedCrashed:
-		mon.freeGone(vm, cmp.Or(info.Signal, info.Reason), false)
+		mon.freeGone(vm, crashCause(info), false)
 	}
+}
+
+// causePanic is libvirt's word for a guest that has reported a panic.
+const causePanic = "panicked"
+
+// crashCause says, for people, why a VM's process has ended.
+func crashCause(info haven.VMInfo) string {
+	if info.Panicked {
+		return causePanic
+	}
+	return cmp.Or(info.Signal, info.Reason)
 }
 
 // vanishedCase is why a VM is no longer active on its owner.

@@ -247,6 +247,9 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 	if rs.waitsToResume(s, vm) || rs.waitsForLastHost(s, vm) {
 		return false
 	}
+	if KeptOff(s, vm) {
+		return true // Neither a pause nor the limit on attempts matters. The planner holds it for its priority.
+	}
 	next := nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now)
 	if rs.waitsForSuitableHost(vm, next) {
 		return false

@@ -132,6 +132,7 @@ type Client struct {
 	// pendingStatsDomain is the domain that has not answered a query of DiskRequests, or nil.
 	pendingStatsDomain atomic.Pointer[lv.Domain]
 	diskErrors         diskErrorLog
+	panics             panicLog
 
 	inventory, jobs, probe, control *pool
 	// slowCalls is for queries that may take long.
@@ -242,6 +243,9 @@ func (c *Client) handleEvent(procedure uint32, body []byte) {
 		c.diskErrors.record(procedure, body)
 		return
 	}
+	if procedure == procLifecycleEv {
+		c.panics.record(body)
+	}
 	c.signalChange()
 }
 
@@ -296,6 +300,7 @@ func (c *Client) listen(ctx context.Context) error {
 	}
 	defer s.logout()
 	defer c.diskErrors.forgetPauses() // A VM may be paused again, for another reason, before the next connection.
+	defer c.panics.forget()
 	registered := make(chan error, 1)
 	go func() { registered <- registerEvents(s.l) }()
 	limit := time.NewTimer(c.opts.ConnectLimit)

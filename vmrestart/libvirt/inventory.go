@@ -140,6 +140,7 @@ func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, er
 			continue
 		}
 		c.stopReasonFromLog(&vm)
+		vm.Panicked = vm.StateClass() == haven.ClassFailed && c.panics.has(d.UUID)
 		var file stateFile
 		if d.ID != -1 {
 			file = c.stateFile(d.Name)

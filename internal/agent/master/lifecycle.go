@@ -49,8 +49,10 @@ type vmOperation struct {
 	info      haven.VMInfo
 	// stateUnknown is set if the host answered without the VM's state.
 	stateUnknown bool
-	// hostBusy is set once the host was seen starting other VMs.
+	// hostBusy is set once the host was seen starting a VM that the request must wait for.
 	hostBusy bool
+	// overtaken is set if a start of the VM got in the way of the latest attempt, which may then be repeated.
+	overtaken bool
 }
 
 // operate runs one request for a VM at a time, with the VM's present state.
@@ -66,6 +68,7 @@ func (sv *Server) operate(ctx context.Context, q VMRequest, verb string, do func
 	ctx, cancel := context.WithTimeout(ctx, lifecycleTimeout)
 	defer cancel()
 	for began := time.Now(); ; {
+		op.overtaken = false
 		err := op.observe(ctx)
 		switch {
 		case op.stateUnknown: // libvirt lists no VM while the hook of any start runs.
@@ -73,7 +76,10 @@ func (sv *Server) operate(ctx context.Context, q VMRequest, verb string, do func
 		case err != nil:
 			return err
 		case op.record == nil || recovery.CaughtUp(op.record, op.inventory):
-			return do(op, ctx)
+			err = do(op, ctx)
+			if !op.overtaken {
+				return err
+			}
 		default:
 			err = op.refuse("Haven has not yet recorded its stop or its latest definition on %s. Try again, or run: haven vms %s", op.Host, plain.ShellQuote(q.Name))
 		}
@@ -83,7 +89,7 @@ func (sv *Server) operate(ctx context.Context, q VMRequest, verb string, do func
 	}
 }
 
-// markIfBusy marks a refusal as worth repeating if the VM's host was starting other VMs.
+// markIfBusy marks a refusal as worth repeating if the VM's host was starting VMs.
 func (op *vmOperation) markIfBusy(err error) error {
 	if e, ok := errors.AsType[*client.Error](err); ok && op.hostBusy {
 		e.Type = client.ProblemBusy
@@ -273,6 +279,9 @@ func (op *vmOperation) shutDown(ctx context.Context) error {
 	if op.Act.Again && op.record != nil && !op.record.StopRequested() {
 		return op.refuse("the earlier request has ended")
 	}
+	if op.startIsOpen() {
+		return op.awaitStart()
+	}
 	if !op.active() {
 		return op.keepOff(ctx)
 	}
@@ -289,7 +298,10 @@ func (op *vmOperation) shutDown(ctx context.Context) error {
 	}
 	if op.record != nil && !op.Act.Again { // This comes first, so that no master restarts the VM if its host fails now.
 		if err := op.Commit(ctx, stop); err != nil {
-			return err
+			return op.unlessRestarted(err)
+		}
+		if op.record.Runs() && op.recordNow().IsStopped() { // It has crashed meanwhile.
+			return nil
 		}
 	}
 	if err := op.verifyLeadership(ctx); err != nil {
@@ -317,8 +329,43 @@ func (op *vmOperation) keepOff(ctx context.Context) error {
 		cancels, err = recovery.CheckStaysOff(s, in, cfg, op.Host, op.VM)
 		return err
 	})
-	if err != nil || !cancels || op.record == nil {
+	if err == nil && cancels && op.record != nil {
+		err = op.Commit(ctx, op.stopCommand())
+	}
+	return op.unlessRestarted(err)
+}
+
+// startIsOpen reports whether the ledger has yet to record the result of a start. An order cannot be recalled (P1).
+func (op *vmOperation) startIsOpen() bool {
+	if op.record == nil || op.record.Unprotected {
+		return false
+	}
+	return op.record.Phase == ledger.PhaseOrdered || (op.record.Phase == ledger.PhaseFreed && op.active())
+}
+
+// recordNow returns a copy of the VM's present record, or nil.
+func (op *vmOperation) recordNow() (record *ledger.VM) {
+	op.sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if vm := s.VMs[op.VM]; vm != nil {
+			record = new(*vm)
+		}
+	})
+	return record
+}
+
+// unlessRestarted returns err, unless its cause is a start that was ordered since the VM's record was read.
+func (op *vmOperation) unlessRestarted(err error) error {
+	if err == nil || op.record == nil {
 		return err
 	}
-	return op.Commit(ctx, op.stopCommand())
+	if now := op.recordNow(); now != nil && now.Order != nil && now.Order.Epoch > op.record.Epoch {
+		return op.awaitStart()
+	}
+	return err
+}
+
+// awaitStart has a shutdown repeated, because the VM is being started. Its result is the answer if the start takes too long.
+func (op *vmOperation) awaitStart() error {
+	op.overtaken, op.hostBusy = true, true
+	return op.markIfBusy(op.refuse("it is being started; try again in a moment"))
 }

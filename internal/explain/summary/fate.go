@@ -35,6 +35,8 @@ func fateOf(in client.Incident, v client.IncidentVM) fate {
 		return fateSuperseded
 	case v.Phase == "owned":
 		return fateRestarted
+	case v.Phase == "stopped":
+		return fateNotRestarted
 	case v.Phase == "ordered" || v.Phase == "recovering":
 		return fateStarting
 	case v.Manager != "" && v.Phase != "waiting", v.Hold.Reason == haven.HoldActionNone, in.Step == haven.StepClosed && (in.Proof != nil || len(in.Hosts) > 0):

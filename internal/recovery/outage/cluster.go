@@ -100,7 +100,7 @@ type Affected struct {
 
 // waits reports whether the VM is still down, and Haven is to start it.
 func (a Affected) waits(s *ledger.State) bool {
-	return a.To == "" && a.VM.Desired == ledger.DesiredRunning && s.PolicyOf(a.VM).Priority != haven.PriorityOff
+	return a.Lasts() && a.VM.Desired == ledger.DesiredRunning && s.PolicyOf(a.VM).Priority != haven.PriorityOff
 }
 
 func affected(s *ledger.State, match func(ledger.Outage) bool) (all []Affected) {

@@ -65,7 +65,8 @@ func unreportedVMs(s *ledger.State) (all []Failure) {
 	for _, id := range slices.Sorted(maps.Keys(groups)) {
 		if down := groups[id]; !anyWaits(s, down) {
 			stoppedByUser := !down[0].CausedByHost() && down[0].To == ""
-			all = append(all, Failure{ID: id, VMs: down, Silent: stoppedByUser, MarkReported: markOutages(down)})
+			inCrashLoop := down[0].Cause == ledger.FreedByGone && down[0].VM.InCrashLoop(down[0].Until) // The status reports the loop.
+			all = append(all, Failure{ID: id, VMs: down, Silent: stoppedByUser || inCrashLoop, MarkReported: markOutages(down)})
 		}
 	}
 	return all

@@ -39,7 +39,7 @@ func downtimeOf(s *ledger.State, only haven.VMID, now time.Time) client.Downtime
 		for _, stored := range slices.Backward(vm.Outages) {
 			out := outageView(s, stored, now)
 			v.AtLeast = v.AtLeast || out.AtLeast
-			v.Outages, v.Total, v.Down = append(v.Outages, out), v.Total+out.Duration, v.Down || out.To == ""
+			v.Outages, v.Total, v.Down = append(v.Outages, out), v.Total+out.Duration, v.Down || stored.Lasts()
 		}
 		d.VMs = append(d.VMs, v)
 	}
@@ -52,8 +52,11 @@ func downtimeOf(s *ledger.State, only haven.VMID, now time.Time) client.Downtime
 func outageView(s *ledger.State, o ledger.Outage, now time.Time) client.Outage {
 	v := client.Outage{From: o.From, Until: o.Until, Host: o.Host, To: o.To, Incident: o.Incident, AtLeast: !o.Dated}
 	end, ending := o.Until, "; restarted on "+string(o.To)
-	if o.To == "" {
+	switch {
+	case o.Lasts():
 		end, ending = now, "; still down"
+	case o.EndedByStop():
+		ending = "; then shut down by an operator"
 	}
 	v.Duration = client.MillisOf(max(0, end.Sub(o.From)))
 	what := "%s failed"

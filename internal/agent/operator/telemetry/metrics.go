@@ -297,7 +297,7 @@ func vmState(s *ledger.State, vm *ledger.VM, is summary.VMCondition) string {
 	switch {
 	case s.OptedOut(vm.ID) || vm.Unprotected:
 		return vmUnprotected
-	case vm.Desired == ledger.DesiredStopped:
+	case vm.Desired == ledger.DesiredStopped, recovery.KeptOff(s, vm):
 		return vmStopped
 	case is == summary.Running:
 		return vmRunning

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/rollout"
 )
 
@@ -63,7 +64,7 @@ func (r *viewBuilder) protectedVMs() map[haven.HostID][]summary.ProtectedVM {
 	}
 	r.protected = map[haven.HostID][]summary.ProtectedVM{}
 	for _, vm := range r.s.VMs {
-		if vm.Desired != ledger.DesiredRunning || r.s.OptedOut(vm.ID) || vm.Unprotected {
+		if vm.Desired != ledger.DesiredRunning || r.s.OptedOut(vm.ID) || vm.Unprotected || recovery.KeptOff(r.s, vm) {
 			continue
 		}
 		host := vm.Owner

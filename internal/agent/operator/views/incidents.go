@@ -132,7 +132,8 @@ func freedVM(vm *ledger.VM, id haven.IncidentID) client.IncidentVM {
 	if i := slices.IndexFunc(vm.Outages, func(o ledger.Outage) bool { return o.Incident == id && o.Boot != "" }); i >= 0 {
 		o := vm.Outages[i]
 		v.DownSince, v.AtLeast = o.From, !o.Dated
-		if v.Target == "" && o.To != "" { // A later order has replaced that of this incident.
+		orderReplaced := v.Target == "" && o.To != ""
+		if orderReplaced || o.EndedByStop() {
 			v.Hold = haven.Hold{}
 			return withOutage(v, o)
 		}

@@ -70,6 +70,9 @@ func withOutage(v client.IncidentVM, o ledger.Outage) client.IncidentVM {
 	if o.To != "" {
 		v.Status, v.ReportedAt, v.Target = haven.OrderStarted, o.Until, o.To
 	}
+	if o.EndedByStop() {
+		v.Phase = "stopped"
+	}
 	return v
 }
 
