@@ -11,8 +11,8 @@ const SampleInterval = 5 * time.Second
 
 // Sample is what a host has seen of one running VM since the previous sample.
 type Sample struct {
-	// QEMUAnswers is No while a request to its QEMU has been waiting for an answer for longer than a SampleInterval.
-	// It is Unknown if libvirt itself does not answer, or is busy with a long job of this VM.
+	// QEMUAnswers is No once its QEMU has been stopped, or has left a request unanswered, for longer than a
+	// SampleInterval. A libvirt that hangs, or is busy with a long job of this VM, never makes it No.
 	QEMUAnswers haven.Tri
 	// Resets counts the guest's resets since the previous sample.
 	Resets int
@@ -34,11 +34,15 @@ type Interface struct {
 	// Watched is set if its frames were observed since the previous sample. Traffic is valid only then.
 	Watched bool
 	Traffic Traffic
+	// HostMACs are the addresses of this host's own devices, whose frames are not from beyond the host. A guest's former
+	// peer is among them if the guest has moved to that peer. It is empty if the host routes for this interface, because
+	// those frames then count. It is sorted, and must not be modified.
+	HostMACs []string
 }
 
 // Traffic is what the Ethernet headers on one interface showed.
 type Traffic struct {
-	// Sent is set if the guest sent any frame, and SentARP if one of them was ARP.
+	// Sent is set if the guest sent any frame, and SentARP if one of them was ARP that may leave the host.
 	Sent    bool
 	SentARP bool
 	// SentTo and ReceivedFrom are about unicast IP that goes or comes from beyond the host. Each has one entry for each
