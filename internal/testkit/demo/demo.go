@@ -81,6 +81,7 @@ func newDemo(o options, dir string) (*demo, error) {
 // userStarts starts a VM on a host as its user does, who knows nothing of Haven.
 func (d *demo) userStarts(vm vmSpec, h *minicluster.Host) error {
 	id := haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", len(d.vms)+1))
+	d.cluster.World.SetGuest(id, busyGuest())
 	_, err := h.Machine.UserStart(vm.xml(id))
 	d.vms, d.names[id] = append(d.vms, id), vm.name
 	return err
@@ -94,7 +95,7 @@ func (d *demo) close() error {
 func (d *demo) whatIsReal() string {
 	return fmt.Sprintf(`Haven demo: %d hosts in two racks with %d VMs, all in this process.
   Real:       Haven's agents, with gossip, Raft, TLS, storage heartbeats and IPMI
-  Simulated:  the hosts, their BMCs, libvirt and the VMs
+  Simulated:  the hosts, their BMCs, libvirt, the VMs and their clients
 `, len(d.cluster.Hosts()), len(d.vms))
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/testkit/world"
@@ -47,7 +48,13 @@ func siteVMs(n int) []vmSpec {
 
 // xml returns the VM's definition.
 func (s vmSpec) xml(id haven.VMID) []byte {
-	return bytes.Replace(world.XML(id, s.name, uint64(s.gib)<<10), []byte("<vcpu>1<"), fmt.Appendf(nil, "<vcpu>%d<", s.vcpus), 1)
+	xml := world.WithInterface(world.XML(id, s.name, uint64(s.gib)<<10), id, "br0", "")
+	return bytes.Replace(xml, []byte("<vcpu>1<"), fmt.Appendf(nil, "<vcpu>%d<", s.vcpus), 1)
+}
+
+// busyGuest boots in a few seconds, and has a client that talks to it all the time.
+func busyGuest() world.Guest {
+	return world.Guest{Firmware: time.Second, Services: 2 * time.Second, Clients: []world.Client{{}}}
 }
 
 // hostMemoryMiB returns a size at which all VMs fit on two hosts, so that most hosts may fail.
