@@ -180,7 +180,9 @@ twohosts) # SEEDS clusters of two hosts with random faults, and as many predicti
 	;;
 sites) # SEEDS sites with the settings of "haven init", and events that hit all their hosts. As many run Ceph on their hosts.
 	build
-	seeds "$SEEDS" TestSiteSeeds TestCephSiteSeeds | run_jobs
+	situations=$(mktemp)
+	trap 'echo "Seeds with each situation of guests:"; sort "$situations" | uniq -c; rm -f "$situations"' EXIT
+	seeds "$SEEDS" TestSiteSeeds TestCephSiteSeeds | sed "s|\$| -situations $situations|" | run_jobs
 	;;
 statuses) # SEEDS clusters with lasting faults, in which an operator follows the status.
 	build

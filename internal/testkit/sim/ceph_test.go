@@ -296,26 +296,28 @@ func TestCephStartsAfterHaven(t *testing.T) {
 // TestCephSiteSeeds is TestSiteSeeds for three hosts that are their own storage.
 func TestCephSiteSeeds(t *testing.T) {
 	plans := []setup.Plan{{}, {Watchdog: true}, {Watchdog: true, PatientWatchdog: true}}
-	failedBefore := []uint64{
-		271265031, // The status blamed a BMC for a reading that had failed after its last test.
+	failedWithoutGuests := []uint64{
 		271385019, // The report that announced a shutdown had no list of VMs, and the status blamed libvirt.
 	}
-	for _, seed := range seedsAnd(3, failedBefore...) {
+	for _, seed := range seedsAnd(3, failedWithoutGuests...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bootTakes := []time.Duration{4 * time.Second, 45 * time.Second}[seed/3%2]
 			whenReady(t, func(s *sim.Scenario) {
 				converged(plans[seed%3])(s)
 				s.Seed, s.Unsettled, s.Logs = seed, false, true
 				s.BootTakes, s.Chips = bootTakes, drawChips(seed)
+				s.GuestNetwork = !slices.Contains(failedWithoutGuests, seed)
 				checkStatus(t, s, seed%5 < 2)
 				checkMessages(t, s)
 			}, func(d *desk) {
-				s := site{desk: d, r: rand.New(rand.NewPCG(seed, 102)), bootTakes: bootTakes, noStartIsDue: d.CompareWithPlainLibvirt(), noRolls: true}
+				s := site{desk: d, seed: seed, r: rand.New(rand.NewPCG(seed, 102)), bootTakes: bootTakes, noStartIsDue: d.CompareWithPlainLibvirt(), noRolls: true}
 				s.drawServers()
-				s.play(append(s.hostEvents(), s.switchReboots, s.powerFails, s.upsShutsDown, s.hostStaysDown, s.hostStaysDown, s.cephNetworkFails, s.cephNetworkFails))
-				if s.oneIn(3) {
-					s.agentDies()
-				}
+				s.playWithGuests(func(s site) {
+					s.play(append(s.hostEvents(), s.switchReboots, s.powerFails, s.upsShutsDown, s.hostStaysDown, s.hostStaysDown, s.cephNetworkFails, s.cephNetworkFails))
+					if s.oneIn(3) {
+						s.agentDies()
+					}
+				})
 			})
 		})
 	}

@@ -95,3 +95,15 @@ func (c *Cluster) WaitForHungGuests(id haven.VMID) (wait time.Duration) {
 	}
 	return wait
 }
+
+// ShortVM returns a VM's short name, such as vm1.
+func ShortVM(id haven.VMID) string { return shortVM(id) }
+
+// Supervised says for each host whether its agent works, and reaches a master that can commit.
+func (c *Cluster) Supervised() map[haven.HostID]bool {
+	all := map[haven.HostID]bool{}
+	for i, h := range c.siteState().hosts {
+		all[c.hosts[i].ID] = h.agent && h.nearMaster
+	}
+	return all
+}

@@ -16,4 +16,6 @@ var (
 	flagTable  = flag.Int("table", 0, "how many lives of the largest cluster TestDetection plays for its table")
 	flagDays   = flag.Int("days", 0, "for how many days TestLongLife has a cluster live")
 	flagScale  = flag.String("scale", "", "sizes of the clusters of which TestCostPerHost prints what they cost, as in 10,50")
+
+	flagSituations = flag.String("situations", "", "a file to which each site seed adds a line for each situation that its guests were in")
 )

@@ -8,8 +8,11 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// ProgramRuns is the event of a host that starts a roll's program.
-const ProgramRuns What = "program"
+// The events of a roll.
+const (
+	ProgramRuns What = "program" // a host starts the roll's program
+	RollReboots What = "reboot"  // a host begins to shut down for its reboot
+)
 
 // The programs that a simulated host has. Upgrade restarts the agent, as a package does.
 const (
@@ -101,6 +104,7 @@ func (s services) wantEmpty(what string) {
 
 func (s services) Reboot(context.Context) error {
 	_, _, err := s.once("reboot", time.Millisecond, func(f ServiceFaults) {
+		s.h.c.emit(Event{What: RollReboots, Host: s.h.ID, Text: "for a roll"})
 		s.wantEmpty("reboots")
 		s.h.noteReboot()
 		if s.h.Halt(); !f.StaysOff {

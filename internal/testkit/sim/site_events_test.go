@@ -14,10 +14,14 @@ import (
 // site draws the events that hit all hosts at once. Each returns when its faults are over.
 type site struct {
 	*desk
+	seed         uint64
 	r            *rand.Rand
 	bootTakes    time.Duration
 	noStartIsDue func() bool
 	noRolls      bool
+	// playWithGuests sets these. Both may be nil.
+	guests          *siteGuests
+	afterWorkBegins func()
 	// drawServers sets these.
 	bmcsOnSwitch bool // the BMCs share the hosts' switch
 	pinned       bool // some VMs can run only on their own host

@@ -95,7 +95,7 @@ func (s site) kernelsPanic() { s.oneByOne(s.someHosts(), 30*time.Second, (*sim.H
 // (see "A faulty watchdog" in docs/reference/limits.md). So a chip that never fires stays only where Haven can power
 // the host off: it has a BMC, and no earlier fault has brought a safety limit or a wait into force.
 func (s site) hang(h *sim.Host) {
-	canPowerOff := h.BMC.Answers() && s.Count(sim.Fault) == 0
+	canPowerOff := h.BMC.Answers() && s.Count(sim.Fault) == s.guestFaults()
 	if h.Chip() == sim.NeverFires && !canPowerOff {
 		h.ReplaceChip(sim.FiresLate)
 		s.Sleep(time.Second) // It counts from the next feed.

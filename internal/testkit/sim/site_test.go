@@ -18,7 +18,7 @@ import (
 // TestSiteSeeds plays events that hit a site of slow servers or some of its hosts, often during planned
 // work, and checks P12 beside the other rules.
 func TestSiteSeeds(t *testing.T) {
-	failedBefore := []uint64{
+	failedWithoutGuests := []uint64{
 		7,         // The source of a migration loses power, and the VM is down although its target has a copy.
 		72,        // The master of two hosts alone loses its cables, which is no outage of the other.
 		108,       // A kernel starts half a second before its power-off.
@@ -41,18 +41,20 @@ func TestSiteSeeds(t *testing.T) {
 		271700038, // The agent that had reported the lost quorum ended on a full disk, and nobody reported the end.
 		271215006, // Each "haven vm retry" began the delay of the message about the failed start again.
 	}
-	playSites(t, seedsAnd(3, failedBefore...), true, func(s site) {
+	playSites(t, seedsAnd(3, failedWithoutGuests...), failedWithoutGuests, true, func(s site) {
 		s.drawServers()
-		s.play(append(s.siteEvents(), s.hostEvents()...))
-		if s.oneIn(3) {
-			s.agentDies()
-		}
+		s.playWithGuests(func(s site) {
+			s.play(append(s.siteEvents(), s.hostEvents()...))
+			if s.oneIn(3) {
+				s.agentDies()
+			}
+		})
 	})
 }
 
 // TestInstantSiteSeeds is TestSiteSeeds for hosts without a POST, such as virtual machines.
 func TestInstantSiteSeeds(t *testing.T) {
-	failedBefore := []uint64{
+	failedWithoutGuests := []uint64{
 		47,        // P12: no VM started from a busy NAS.
 		108,       // The status blamed the only host whose storage worked.
 		154,       // The status blamed the storage for an agent that hung on its system disk.
@@ -61,10 +63,13 @@ func TestInstantSiteSeeds(t *testing.T) {
 		7069,      // P12: power returned during a cluster shutdown, and the wait for a missing host began late.
 		270104006, // The advised retry was refused while Haven's own retry was in progress.
 	}
-	playSites(t, seedsAnd(0, failedBefore...), false, func(s site) { s.play(s.siteEvents()) })
+	playSites(t, seedsAnd(0, failedWithoutGuests...), failedWithoutGuests, false, func(s site) {
+		s.playWithGuests(func(s site) { s.play(s.siteEvents()) })
+	})
 }
 
-func playSites(t *testing.T, seeds []uint64, faultyChips bool, play func(site)) {
+// playSites plays each seed. Those in withoutGuests found bugs with VMs that had no network, and stay as they were.
+func playSites(t *testing.T, seeds, withoutGuests []uint64, faultyChips bool, play func(site)) {
 	t.Helper()
 	plans := []setup.Plan{{}, {Watchdog: true}, {}, {Watchdog: true, PatientWatchdog: true}}
 	for _, seed := range seeds {
@@ -77,6 +82,7 @@ func playSites(t *testing.T, seeds []uint64, faultyChips bool, play func(site)) 
 				s.NoBMCs = plan.Lease && seed/48%2 == 0
 				s.Seed, s.Unsettled, s.Logs = seed, false, true
 				s.BootTakes = bootTakes
+				s.GuestNetwork = !slices.Contains(withoutGuests, seed)
 				if faultyChips {
 					s.Chips = drawChips(seed)
 				}
@@ -86,7 +92,7 @@ func playSites(t *testing.T, seeds []uint64, faultyChips bool, play func(site)) 
 				if drawsLeases(seed) {
 					d.untilOnlyLeased(d.Hosts()...)
 				}
-				play(site{desk: d, r: rand.New(rand.NewPCG(seed, 12)), bootTakes: bootTakes, noStartIsDue: d.CompareWithPlainLibvirt()})
+				play(site{desk: d, seed: seed, r: rand.New(rand.NewPCG(seed, 12)), bootTakes: bootTakes, noStartIsDue: d.CompareWithPlainLibvirt()})
 			})
 		})
 	}
@@ -104,6 +110,9 @@ func (s site) siteEvents() []func() {
 
 func (s site) play(events []func()) {
 	endWork := s.beginWork()
+	if s.afterWorkBegins != nil {
+		s.afterWorkBegins()
+	}
 	for range 1 + s.r.IntN(3)/2 {
 		s.Sleep(s.between(time.Second, 40*time.Second))
 		s.sitAtMaster()

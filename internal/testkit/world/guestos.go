@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -81,11 +82,11 @@ func (w *World) SetGuest(id haven.VMID, g Guest) {
 	w.hasGuests = true
 }
 
-// Guest returns what SetGuest has set.
-func (w *World) Guest(id haven.VMID) Guest {
+// Guests returns what SetGuest has set.
+func (w *World) Guests() map[haven.VMID]Guest {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.guests[id]
+	return maps.Clone(w.guests)
 }
 
 // MAC returns the address that WithInterface gives a VM.

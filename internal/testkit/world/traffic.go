@@ -143,7 +143,8 @@ func exchange(from, to station, family gueststatus.Family, oneWay bool, second i
 		to.send(from, family, second)
 		return true
 	}
-	if family == gueststatus.IPv4 && second%reachableTime == 0 {
+	isLocal := from.m == to.m // Observers leave out ARP to a neighbour on the host.
+	if family == gueststatus.IPv4 && second%reachableTime == 0 && !isLocal {
 		from.broadcast(family, second)
 		to.broadcast(family, second)
 	}
