@@ -61,6 +61,8 @@ type Act struct {
 	Detail  string       `json:"detail,omitempty"` // the result, or the reason for a refusal
 	// Migration is set if a policy migrated a VM to Host.
 	Migration PolicyMigration `json:"migration,omitzero" level:"5"`
+	// Guest is set if the action migrated a VM. It says whether the guest worked afterwards.
+	Guest VerificationResult `json:"guest,omitzero" level:"8"`
 }
 
 // PolicyMigration describes a migration that no operator's request explains.
@@ -151,18 +153,39 @@ func (s *State) addAudit(a Act) {
 
 // auditMigration adds the VM's migration, which a policy caused and which is ending, to the audit log.
 func (s *State) auditMigration(vm *VM, policy string, outcome Outcome, detail string) {
-	m, by := vm.OpenMigration(), policy
-	if policy == audit.NetworkLost {
-		by += " policy"
-	}
+	m := vm.OpenMigration()
 	a := Act{
-		By: by + " of " + vm.Name, Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Request.Reason,
+		By: policyAuthor(policy, vm), Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Request.Reason,
 		What: fmt.Sprintf("migrate from %s to %s", m.From, m.To), Outcome: outcome, Detail: detail,
 	}
 	if s.Level >= policyMigrationLevel {
 		a.Migration = PolicyMigration{Policy: policy, VMName: vm.Name, From: m.From}
 	}
 	s.addAudit(a)
+}
+
+// policyAuthor returns the name under which the audit log has a migration that a policy caused.
+func policyAuthor(policy string, vm *VM) string {
+	if policy == audit.NetworkLost {
+		policy += " policy"
+	}
+	return policy + " of " + vm.Name
+}
+
+// auditEntryOf identifies the audit entry of a VM's migration. by is empty if there is none for this VM alone.
+func auditEntryOf(vm *VM, m *Migration) (by string, at time.Time) {
+	switch m.Request.Cause {
+	case MoveOperator:
+		return m.Request.By, m.Request.Since
+	case MoveFailback:
+		return policyAuthor(audit.Failback, vm), m.BegunAt
+	case MoveRebalance:
+		return policyAuthor(audit.Rebalance, vm), m.BegunAt
+	case MoveNetwork:
+		return policyAuthor(audit.NetworkLost, vm), m.BegunAt
+	case MoveMaintenance, MoveShutdown, MoveBack:
+	}
+	return "", time.Time{}
 }
 
 // setAuditOutcomes sets the outcome of the audit entries in one log entry from the results of its commands.

@@ -89,6 +89,7 @@ func (c ObserveVM) apply(s *State, _ Position) error {
 	if vm.Desired == DesiredRunning && c.Desired == DesiredStopped {
 		s.notePeak(vm.Owner)
 		s.keepFirmware(vm, vm.Firmware, FirmwareStopped)
+		vm.forgetFlows()
 		vm.ShutdownAskedUntil = time.Time{}
 	}
 	vm.Desired, vm.Migrating = c.Desired, c.Migrating
@@ -147,7 +148,9 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	s.auditFailback(vm, OutcomeDone, "")
 	s.endRebalanceMove(vm, c.Host, "", c.At)
 	s.noteNetworkMove(vm)
+	s.verifyMigration(vm, c)
 	vm.movedTo(c.Host, c.At)
+	s.endDisplacementIfBack(vm, c.Host)
 	vm.endOutage(c.Host, c.At)
 	s.markLeftoverDefinition(vm, vm.Owner, c.Host)
 	s.markLeftoverOfArrival(vm, c.Host)
@@ -156,6 +159,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	}
 	s.setLastHost(vm, c.Host)
 	vm.Phase, vm.Owner, vm.OwnerBoot, vm.Epoch = PhaseOwned, c.Host, c.Boot, c.Epoch+1
+	s.endNeedlessReturn(vm)
 	s.resetRevisionOnArrival(vm, "")
 	vm.Desired, vm.Migrating, vm.Freed, vm.Hold, vm.Incident, vm.QueuedAt = DesiredRunning, false, nil, haven.Hold{}, "", time.Time{}
 	if !vm.MayRunUnseen() {
@@ -348,6 +352,7 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 	o.Status, o.Detail, o.Adapted, o.ReportedAt = r.Status, r.Detail, r.Adapted, c.At
 	switch r.Status {
 	case haven.OrderStarted:
+		s.verifyRestart(vm, c.At)
 		s.firmwareAtOrderedStart(vm, c.Host)
 		s.setLastHost(vm, c.Host)
 		s.endDisplacementIfBack(vm, c.Host)

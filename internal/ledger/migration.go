@@ -26,6 +26,8 @@ type MigrationRequest struct {
 	Since  time.Time `json:"since"` // when it was asked for
 	By     string    `json:"by,omitempty"`
 	Reason string    `json:"reason,omitempty"`
+	// CutOff is set with MoveNetwork if the guest's traffic shows the loss, and not the host's link.
+	CutOff bool `json:"cut_off,omitempty" level:"8"`
 }
 
 // Same reports whether two values describe the same request.
@@ -170,7 +172,8 @@ func (c BeginMigration) apply(s *State, at Position) error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkTarget(m.To, m.ToBoot); err != nil {
+	returns := m.Request.CutOff && s.MayReturnTo(vm, s.Hosts[m.To])
+	if err := s.checkHostTakesVMs(m.To, m.ToBoot, returns); err != nil {
 		return err
 	}
 	last := Migration{}
@@ -206,6 +209,10 @@ func (c BeginMigration) apply(s *State, at Position) error {
 
 // checkTarget returns a rejection if the ledger has a reason not to place VMs on a host.
 func (s *State) checkTarget(host haven.HostID, boot haven.BootID) error {
+	return s.checkHostTakesVMs(host, boot, false)
+}
+
+func (s *State) checkHostTakesVMs(host haven.HostID, boot haven.BootID, despiteMaintenance bool) error {
 	if err := s.checkCurrentBoot(host, boot); err != nil {
 		return err
 	}
@@ -214,7 +221,7 @@ func (s *State) checkTarget(host haven.HostID, boot haven.BootID) error {
 	switch {
 	case in != nil && in.Open() && in.Step != haven.StepSuspected && in.Boot == h.Boot:
 		return reject("target %s is in incident %s", host, in.ID)
-	case h.Maintenance != nil:
+	case h.Maintenance != nil && !despiteMaintenance:
 		return reject("target %s is in maintenance by %s", host, h.Maintenance.By)
 	case h.Fenced != nil:
 		return reject("target %s was fenced in incident %s, and no operator has released it", host, h.Fenced.Incident)
@@ -308,7 +315,9 @@ func (s *State) checkAbsentFromSource(vm *VM, absent []Absence) error {
 // movedTo ends the migration of a VM that now runs on host, and records where it is to return to.
 func (vm *VM) movedTo(host haven.HostID, at time.Time) {
 	m := vm.OpenMigration()
-	vm.DisplacedFrom = nil
+	if m == nil || !m.Request.CutOff { // A guest that was restarted on a faulty host still belongs where it was.
+		vm.DisplacedFrom = nil
+	}
 	switch {
 	case m == nil || m.To != host || m.Request.Cause == MoveOperator || m.Request.Cause == MoveBack:
 		vm.ReturnTo = nil

@@ -2,7 +2,7 @@ package ledger
 
 import "github.com/haven-ha/haven/internal/plain/audit"
 
-// MoveNetwork takes a VM away from a host that has lost one of the VM's networks.
+// MoveNetwork takes a VM away from a host that has lost one of the VM's networks, or that cuts its guest off.
 const MoveNetwork MoveCause = "network-lost"
 
 const networkLostField = "network_lost"

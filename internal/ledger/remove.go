@@ -69,6 +69,7 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 		if vm.ReturnTo != nil && vm.ReturnTo.Host == c.Host {
 			vm.ReturnTo = nil
 		}
+		vm.forgetCutOffOn(c.Host)
 	}
 	delete(s.Hosts, c.Host)
 	if listed && h.Slot != 0 {

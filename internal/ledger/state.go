@@ -158,6 +158,8 @@ type Host struct {
 	LockTestsIndex uint64    `json:"lock_tests_index,omitempty" level:"4"`
 	// NFSLookups say which voters have found its NFS clients. A change of them counts for LockTestsIndex too.
 	NFSLookups []NFSLookup `json:"nfs_lookups,omitempty" level:"8"`
+	// CutOffMarks say from which networks it has cut guests off, oldest first.
+	CutOffMarks []CutOffMark `json:"cut_off_marks,omitempty" level:"8"`
 	// PeakMiB is the most memory that its running VMs had together when one of them was stopped.
 	PeakMiB uint64 `json:"peak_mib,omitempty" level:"6"`
 	// Guard is what it last reported of its start guard.
@@ -305,6 +307,10 @@ type VM struct {
 	Baseline gueststatus.Baseline `json:"baseline,omitzero" level:"8"`
 	// Verification is that of its latest restart or migration; see [VM.CurrentVerification].
 	Verification *Verification `json:"verification,omitempty" level:"8"`
+	// CutOff is set while its guest is cut off; see [VM.CurrentCutOff].
+	CutOff *CutOff `json:"cut_off,omitempty" level:"8"`
+	// CutOffOn has the hosts that it left while it was cut off, and on which it has not run since, oldest first.
+	CutOffOn []Departure `json:"cut_off_on,omitempty" level:"8"`
 }
 
 // OrderRecord is an order and its status.
@@ -363,6 +369,8 @@ type Incident struct {
 	VMs     []haven.VMID `json:"vms,omitempty"` // that the proof freed
 	// Stopped are the protected VMs that were stopped on the host at the proof, and stay off.
 	Stopped []StoppedVM `json:"stopped,omitempty" level:"4"`
+	// Restarted says whether the guests work that were restarted. It keeps changing after the incident is closed.
+	Restarted []RestartedGuest `json:"restarted,omitempty" level:"8"`
 	// ReleasedNFSClients are the NFS clients whose locks the built-in release has ended.
 	ReleasedNFSClients []ReleasedClient `json:"released,omitempty" level:"5"`
 	// Response is the configured action that was begun on the host itself, if any. A VM that stops there

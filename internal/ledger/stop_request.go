@@ -63,6 +63,7 @@ func (c StopVM) apply(s *State, _ Position) error {
 	vm.Freed, vm.Hold, vm.QueuedAt = nil, haven.Hold{}, time.Time{}
 	vm.Incident = ""
 	vm.endOutage("", c.At)
+	vm.forgetFlows()
 	vm.resetAttempts()
 	return nil
 }
@@ -110,5 +111,6 @@ func (c WithdrawStop) apply(s *State, _ Position) error {
 // completeStopRequest records that the run of a VM has ended after an operator's request to shut it down.
 func (s *State) completeStopRequest(vm *VM) {
 	s.keepFirmware(vm, vm.Firmware, FirmwareStopped)
+	vm.forgetFlows()
 	vm.Desired, vm.Hold = DesiredStopped, haven.Hold{}
 }

@@ -238,6 +238,9 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, answers presence, sin
 	}
 	delete(vl.pausedSince, vm.ID)
 	move := ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: answers.absent, Dark: answers.dark, Live: vl.arrivedLive(vm, to)}
+	if move.Live && !vm.InOutage() { // The time would also end an outage, and the VM may have run there for long.
+		move.At = vl.now
+	}
 	text := fmt.Sprintf("%s is %s running on %s", vm.Name, since, to)
 	if !move.Live && hasOtherDisks(vm, vl.inventories.lastAnswer(to)) {
 		move.OtherDisks = true

@@ -41,7 +41,7 @@ func (r *WatchdogRule) standby(h *ledger.Host, armed bool) string {
 		return "recovery is disarmed"
 	case s.Shutdown != nil && s.Shutdown.Phase == ledger.ShutdownStopping:
 		return "the cluster is shutting down"
-	case s.OutOfService(h) && !drainedByRoll(s, h): // Its VMs would wait for an operator.
+	case s.OutOfService(h) && !s.RollDrains(h): // Its VMs would wait for an operator. A failure ends a roll's drain.
 		return "the host is in maintenance"
 	case !r.hasSuccessor(h, armed):
 		return "no other host could take over"
@@ -49,11 +49,6 @@ func (r *WatchdogRule) standby(h *ledger.Host, armed bool) string {
 		return "the other hosts would have no quorum"
 	}
 	return ""
-}
-
-// drainedByRoll reports whether a host's maintenance is one that its failure would end.
-func drainedByRoll(s *ledger.State, h *ledger.Host) bool {
-	return s.Rollout.OwnsMaintenanceOf(h) && s.Rollout.Host == h.ID && s.Rollout.Step == ledger.RollDrain
 }
 
 // hasSuccessor reports whether another host could be given the VMs of h.
