@@ -35,8 +35,9 @@ type StartPace struct {
 }
 
 // StartTimes estimates how long after planning each placed VM is running, from the priorities, the
-// start-after dependencies and the pace. It assumes that a guest is ready as soon as it runs. VMs in
-// WaveRunning count as running from the beginning. A VM that the simulation does not start is omitted.
+// start-after dependencies and the pace. It assumes that a guest meets every condition as soon as it runs,
+// except those in NeverMeets. VMs in WaveRunning count as running from the beginning. A VM that the simulation
+// does not start is omitted.
 func StartTimes(vms []WaveVM, placed []Placement, pace StartPace) map[haven.VMID]time.Duration {
 	begin := time.Unix(0, 0)
 	on := map[haven.VMID]haven.HostID{}
@@ -44,6 +45,7 @@ func StartTimes(vms []WaveVM, placed []Placement, pace StartPace) map[haven.VMID
 		on[p.VM] = p.Host
 	}
 	f := forecast{now: begin, targetHost: on, vms: slices.Clone(vms), indexOf: map[haven.VMID]int{}, busy: map[haven.HostID]int{}, pace: pace}
+	f.awaited = Awaited(vms)
 	for i := range f.vms {
 		f.prepare(i)
 	}
@@ -71,6 +73,7 @@ type forecast struct {
 	now        time.Time
 	vms        []WaveVM
 	indexOf    map[haven.VMID]int // index in vms
+	awaited    map[haven.VMID][]haven.Readiness
 	targetHost map[haven.VMID]haven.HostID
 	busy       map[haven.HostID]int // starts in flight
 	starting   int                  // starts in flight on all hosts
@@ -83,12 +86,26 @@ func (f *forecast) prepare(i int) {
 	f.indexOf[vm.ID] = i
 	vm.Queued, vm.Running = f.now, time.Time{}
 	if vm.Phase == WaveRunning {
-		vm.Running = f.now.Add(-24 * time.Hour) // longer than any delay that is waited for
+		vm.Queued = f.now.Add(-24 * time.Hour) // longer than any delay or timeout
+		f.runFrom(vm, vm.Queued)
 	}
-	vm.After = slices.Clone(vm.After)
-	for k, after := range vm.After {
-		if kind, _, err := after.Ready.Parse(); err == nil && kind != haven.ReadyDelay {
-			vm.After[k].Ready = haven.ReadyRunning
+}
+
+// runFrom sets the time from which a VM runs, and meets the conditions that it can meet.
+func (f *forecast) runFrom(vm *WaveVM, at time.Time) {
+	vm.Running = at
+	vm.Agent, vm.Ports = time.Time{}, nil
+	for _, ready := range f.awaited[vm.ID] {
+		kind, port, _ := ready.Parse() // An invalid condition is never met.
+		switch {
+		case slices.Contains(vm.NeverMeets, ready):
+		case kind == haven.ReadyAgent:
+			vm.Agent = at
+		case kind == haven.ReadyTCP:
+			if vm.Ports == nil {
+				vm.Ports = map[int]time.Time{}
+			}
+			vm.Ports[port] = at
 		}
 	}
 }
@@ -108,7 +125,8 @@ func (f *forecast) beginDueStarts() (next time.Time) {
 		}
 		full := f.pace.Total > 0 && f.starting >= f.pace.Total
 		if t.Start && host != "" && !full && f.busy[host] < max(1, f.pace.PerHost) {
-			vm.Phase, vm.Running = WaveStarting, f.now.Add(max(f.pace.Took, time.Millisecond))
+			vm.Phase = WaveStarting
+			f.runFrom(vm, f.now.Add(max(f.pace.Took, time.Millisecond)))
 			f.busy[host]++
 			f.starting++
 		}

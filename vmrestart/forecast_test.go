@@ -53,6 +53,9 @@ func TestStartTimes(t *testing.T) {
 	queued := func(id haven.VMID, p haven.Priority, a ...haven.StartAfter) WaveVM {
 		return WaveVM{ID: id, Name: string(id), Phase: WaveQueued, Priority: p, After: a}
 	}
+	closed := func(phase WavePhase) WaveVM {
+		return WaveVM{ID: "b", Name: "b", Phase: phase, NeverMeets: []haven.Readiness{"tcp:80"}}
+	}
 	tests := []struct {
 		name   string
 		vms    []WaveVM
@@ -68,6 +71,9 @@ func TestStartTimes(t *testing.T) {
 		{"after a delay", []WaveVM{queued("a", "", after("b", "delay:7")...), queued("b", "")}, "xy", "[27 10]"},
 		{"after one that runs", []WaveVM{queued("a", "", after("b", "guest-agent")...), {ID: "b", Name: "b", Phase: WaveRunning}}, "x-", "[10 -]"},
 		{"after one without a host", []WaveVM{queued("a", "", after("b", "")...), queued("b", "")}, "x-", "[110 -]"},
+		{"after a port that never opens", []WaveVM{queued("a", "", after("b", "tcp:80")...), closed(WaveQueued)}, "xx", "[110 10]"},
+		{"after such a port of one that runs", []WaveVM{queued("a", "", after("b", "tcp:80")...), closed(WaveRunning)}, "x-", "[110 -]"},
+		{"after its other port", []WaveVM{queued("a", "", after("b", "tcp:81")...), closed(WaveQueued)}, "xx", "[20 10]"},
 		{"a circle", []WaveVM{queued("a", "", after("b", "")...), queued("b", "", after("a", "")...)}, "xx", "[10 10]"},
 	}
 	for _, tt := range tests {

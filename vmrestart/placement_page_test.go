@@ -73,10 +73,11 @@ func checkObstacles(t *testing.T, rows [][]string) {
 func checkScore(t *testing.T, rows [][]string) {
 	worse := []func(s *score){
 		func(s *score) { s.failed++ }, func(s *score) { s.lastResort++ },
-		func(s *score) { s.groupDoesNotFit++ }, func(s *score) { s.ruleViolations++ }, func(s *score) { s.notPreferred++ }, func(s *score) { s.zone++ },
+		func(s *score) { s.groupDoesNotFit++ }, func(s *score) { s.shortMiB++ },
+		func(s *score) { s.ruleViolations++ }, func(s *score) { s.notPreferred++ }, func(s *score) { s.zone++ },
 		func(s *score) { s.notLastHost++ }, func(s *score) { s.starting++ }, func(s *score) { s.load++ }, func(s *score) { s.free-- }, func(s *score) { s.running++ },
 	}
-	words := []string{"fail", "quarantined", "keep-together", "preferred rules", "preferred hosts", "zone", "ran it last", "starts", "load", "memory", "VMs"}
+	words := []string{"fail", "quarantined", "keep-together", "own programs", "preferred rules", "preferred hosts", "zone", "ran it last", "starts", "load", "memory", "VMs"}
 	if n := reflect.TypeFor[score]().NumField(); len(rows) != n || len(worse) != n {
 		t.Fatalf("%d lines are told, there are %d", len(rows), n)
 	}

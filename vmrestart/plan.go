@@ -79,6 +79,9 @@ type PlanHost struct {
 	FreeMiB uint64
 	// HugePagesMiB is the part of FreeMiB that only VMs with HugePages can use. A negative value counts as 0.
 	HugePagesMiB int64
+	// HostExcessMiB is the part of FreeMiB that the host's own programs use, beyond its reserve. It is measured, so
+	// it keeps no VM down: a VM that needs this memory goes there only if no other host has room.
+	HostExcessMiB uint64
 	// Returning lists waiting VMs that ran here and are already counted in FreeMiB and VCPUs. They always
 	// fit, count this host as their last, and are not moved to make room for other VMs.
 	Returning []haven.VMID
@@ -139,9 +142,9 @@ type Placement struct {
 }
 
 // Plan places VMs on hosts in the order of their priority, large VMs first. It never breaks a strict
-// rule. Among the possible hosts it prefers, in this order: one where the VM has not failed, one that
-// breaks no preferred rule, a preferred host, and the VM's last host. It breaks ties by fewest starts
-// in flight and most free memory, which spreads the VMs.
+// rule. Among the possible hosts it prefers, in this order: one where the VM has not failed, one whose
+// own programs leave it enough memory, one that breaks no preferred rule, a preferred host, and the VM's
+// last host. It breaks ties by fewest starts in flight and most free memory, which spreads the VMs.
 //
 // If a host is better by more than these tie-breakers but is at its limit of starts, the VM waits for
 // it. A VM that fits nowhere may push an already placed VM to another host.
@@ -229,12 +232,13 @@ const loadBand = 25
 
 // score rates a host for a VM. The fields are in order of importance.
 type score struct {
-	failed          int // less is better
-	lastResort      int // 1: a last resort
-	groupDoesNotFit int // the rest of its group does not fit
-	ruleViolations  int // violations of preferred rules
-	notPreferred    int // 1: not one of the VM's preferred hosts
-	zone            int // members of its keep-apart groups in the zone
+	failed          int    // less is better
+	lastResort      int    // 1: a last resort
+	groupDoesNotFit int    // the rest of its group does not fit
+	shortMiB        uint64 // the memory that the host's own programs would take from the VM and that group
+	ruleViolations  int    // violations of preferred rules
+	notPreferred    int    // 1: not one of the VM's preferred hosts
+	zone            int    // members of its keep-apart groups in the zone
 	notLastHost     int
 	starting        int
 	load            int
@@ -244,8 +248,12 @@ type score struct {
 
 // compareStable compares two scores without the criteria that vary with load. Less is better.
 func (a score) compareStable(b score) int {
-	return cmp.Or(cmp.Compare(a.failed, b.failed), cmp.Compare(a.lastResort, b.lastResort), cmp.Compare(a.groupDoesNotFit, b.groupDoesNotFit), cmp.Compare(a.ruleViolations, b.ruleViolations),
-		cmp.Compare(a.notPreferred, b.notPreferred), cmp.Compare(a.zone, b.zone), cmp.Compare(a.notLastHost, b.notLastHost))
+	return cmp.Or(
+		cmp.Compare(a.failed, b.failed), cmp.Compare(a.lastResort, b.lastResort),
+		cmp.Compare(a.groupDoesNotFit, b.groupDoesNotFit), cmp.Compare(a.shortMiB, b.shortMiB),
+		cmp.Compare(a.ruleViolations, b.ruleViolations), cmp.Compare(a.notPreferred, b.notPreferred),
+		cmp.Compare(a.zone, b.zone), cmp.Compare(a.notLastHost, b.notLastHost),
+	)
 }
 
 func (a score) better(b score) bool {
@@ -270,6 +278,7 @@ func (p *planner) score(v, h int) score {
 		failed: vm.Failed[host.ID], ruleViolations: p.preferredRuleViolations(v, h), groupDoesNotFit: p.groupMisfitPenalty(v, h), zone: p.inZone(v, h), notLastHost: 1,
 		starting: host.Starting, load: max(0, host.LoadPercent) / loadBand, free: p.freeFor(v, h), running: host.Running,
 	}
+	s.shortMiB = p.shortage(v, h, p.keepTogetherWith[v])
 	if len(vm.Preferred) > 0 && !slices.Contains(vm.Preferred, host.ID) {
 		s.notPreferred = 1
 	}

@@ -89,6 +89,26 @@ func (p *planner) hasRoom(v, h int) bool {
 	return p.freeFor(v, h) >= mib && p.withinVCPURatio(h, vcpus)
 }
 
+// shortage returns how much memory a VM, and those of its companions that have no host yet, would lack on a host
+// because of the host's own programs.
+func (p *planner) shortage(v, h int, companions []int) uint64 {
+	host := &p.hosts[h]
+	if host.HostExcessMiB == 0 || p.returnHost[v] == h {
+		return 0
+	}
+	if p.vms[v].HugePages && host.HugePagesMiB >= int64(p.vms[v].MemoryMiB) { // Those programs use no huge pages.
+		return 0
+	}
+	needed := p.memoryMiB[v] + host.HostExcessMiB
+	for _, m := range companions {
+		if p.placed[m].Host == "" {
+			mib, _ := p.demand(m, h)
+			needed += mib
+		}
+	}
+	return needed - min(needed, host.FreeFor(false))
+}
+
 // sort finds the order of placing: by priority, then returning VMs, then large ones first, where VMs
 // of one priority that are to be together count as one.
 func (p *planner) sort() {
@@ -465,6 +485,9 @@ func (p *planner) assign(v, h int, note string) {
 	}
 	if i := slices.IndexFunc(p.groupsOf[v], func(g int) bool { return !p.groups[g].Strict && p.addedViolations(g, h) > 0 }); i >= 0 {
 		why += "; against the preferred rule of group " + clip(p.groups[p.groupsOf[v][i]].Name)
+	}
+	if short := p.shortage(v, h, nil); short > 0 {
+		why += fmt.Sprintf("; %d MiB too few, because the host's own programs use more than its reserve", short)
 	}
 	if host.LastResort {
 		why += "; the host is unstable, but no other can take the VM"

@@ -109,6 +109,8 @@ func (b *balancer) accepts(g goal, v, h int) bool {
 	switch {
 	case h == b.hostOf[v] || host.LastResort || host.MemoryPressure || b.p.obstacle(v, h) != noObstacle:
 		return false
+	case b.p.shortage(v, h, nil) > 0:
+		return false
 	case g == relieveLoad && !host.Measured, b.vms[v].NoTarget[host.ID] != "":
 		return false
 	}

@@ -58,6 +58,7 @@ func TestRebalance(t *testing.T) {
 		{"fixed VM", fragmented, func(c *Balance) { c.VMs[1].Fixed = true }, "c1>b"},
 		{"target lacks a network", fragmented, func(c *Balance) { c.VMs[1].NoTarget = map[haven.HostID]string{"c": "no link"} }, "c1>b"},
 		{"unstable target", fragmented, func(c *Balance) { c.Hosts[2].LastResort = true }, "c1>b"},
+		{"the target needs its memory itself", fragmented, func(c *Balance) { c.Hosts[2].HostExcessMiB = 10 }, "c1>b"},
 		{"busy target", fragmented, func(c *Balance) { c.Hosts[2].MilliCPU = 8000 }, "c1>b"},
 		{"failover before load", fragmented, func(c *Balance) { c.Hosts[1].MilliCPU, c.Hosts[2].MilliCPU = 8000, 8000 }, "b1>c"},
 		{"failover before a preferred rule", fragmented, inGroup(PlanGroup{Name: "g", Apart: true}, 1, 2), "b1>c (if a failed, a1 would find no host) [VMs of anti-affinity group g share c]"},

@@ -76,7 +76,7 @@ they are. docs/reference/vm-policies.md explains the fields.
 
 An empty list, as in groups=, means none, whatever the definition says. A list
 may also be JSON. 'haven vm unset' clears a field.`,
-		Example: "  haven vm set web-1 priority=high groups=web/keep-apart/strict\n  haven vm set web-1 start_after=db-1/tcp:5432/300 --reason \"needs the database\"",
+		Example: "  haven vm set web-1 priority=high groups=web/keep-apart/strict\n  haven vm set web-1 start_after=db-1/delay:60 --reason \"needs the database\"",
 	}
 	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)

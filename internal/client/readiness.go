@@ -187,6 +187,8 @@ const (
 	CauseNoCapacity      Cause = "no-capacity"
 	CauseAutostartLost   Cause = "autostart-lost"
 	CauseOvercommitted   Cause = "memory-overcommitted"
+	CauseSmallReserve    Cause = "memory-reserve-too-small"
+	CauseStartCondition  Cause = "start-condition-fails"
 	CauseNoSuitableHost  Cause = "no-suitable-host"
 	CauseDisksStayLocked Cause = "disks-stay-locked"
 	CauseInterrupted     Cause = "migration-interrupted"

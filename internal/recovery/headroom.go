@@ -19,8 +19,15 @@ type Headroom struct {
 }
 
 // PrepareHeadroom copies what a [Headroom] needs, so that its methods can run without the ledger's lock.
+// Memory that the hosts' own programs use is no headroom, although a failover would take it as a last resort.
 func PrepareHeadroom(s *ledger.State, in Input, cfg Config) Headroom {
-	return Headroom{inputWithStarts(s, in, cfg), cfg.OverheadMiB}
+	model := inputWithStarts(s, in, cfg)
+	for i := range model.Hosts {
+		host := &model.Hosts[i]
+		host.FreeMiB -= min(host.FreeFor(false), host.HostExcessMiB)
+		host.HostExcessMiB = 0
+	}
+	return Headroom{model, cfg.OverheadMiB}
 }
 
 // FreeMiB returns the memory that the planner may give to more VMs, on all hosts that accept them.

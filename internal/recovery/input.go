@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -117,6 +118,10 @@ type HostView struct {
 	// Ready records since when the host's VMs have met the conditions that other VMs wait for. A missing condition is
 	// unmet or unknown.
 	Ready map[haven.VMID]map[haven.Readiness]time.Time
+	// Trials says which of those conditions were found not to work while no VM waited for them. It is never modified.
+	Trials []TrialResult
+	// Addresses are the host's own IP addresses, or empty if they are unknown. It is never modified.
+	Addresses []netip.Addr
 	// HungGuests lists the running VMs whose guests fail the health check. Only VMs whose policy enables it are
 	// checked.
 	HungGuests []haven.VMID

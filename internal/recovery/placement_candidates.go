@@ -187,8 +187,8 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 		returning, free := t.reserve(h, &cfg, free, huge)
 		hosts = append(hosts, vmrestart.PlanHost{
 			ID: id, Refuses: whyRefusesVMs(s, h, view), LastResort: quarantined, FreeMiB: free,
-			HugePagesMiB: huge - int64(t.unreportedHugeMiB),
-			CPUs:         view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Hosts[id].Zone,
+			HugePagesMiB: huge - int64(t.unreportedHugeMiB), HostExcessMiB: hostExcessMiB(view, &cfg),
+			CPUs: view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Hosts[id].Zone,
 			Starting: t.starting, Slow: t.slow, Running: running, Groups: t.groups, Returning: returning,
 			MachineTypes: offered(view.Capabilities.MachineTypes), CPUModels: offered(view.Capabilities.CPUModels), Networks: offered(view.Capabilities.Networks),
 		})

@@ -205,6 +205,8 @@ type Predictor struct {
 	// whyNoLeases is why no host may hold a storage lease, or "". movingVMs may arrive on a host that does not own them.
 	whyNoLeases string
 	movingVMs   []*ledger.VM
+
+	failingWaits []FailingWait
 }
 
 // NewPredictor prepares predictions. The state must not change while they are made.
@@ -219,6 +221,7 @@ func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
 		}
 	}
 	p.unreported, p.unreliable = s.AwaitedHosts(), f.unreliableHosts()
+	p.failingWaits = FindFailingWaits(s, in.Hosts)
 	p.countSurvivors()
 	p.findRouters()
 	p.prepareLeases()

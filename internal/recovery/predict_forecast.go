@@ -19,6 +19,8 @@ type Forecast struct {
 	// AwaitsProofFor has the VMs that the first proof frees, but that wait for one which needs a later proof, because
 	// of the start order or a strict affinity group. The value is that other VM.
 	AwaitsProofFor map[haven.VMID]haven.VMID
+	// FailingWaits are the waits of these VMs that would end only with their timeout. Runs includes them.
+	FailingWaits []FailingWait
 }
 
 // Stage says which proof frees a VM from its failed host: the first, a later one, or none.
@@ -75,6 +77,11 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, delays map[
 		}
 	}
 	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return delays[at.VM].StaysDown() })
+	f.FailingWaits = p.waitsFailingAfter(started)
+	for _, w := range f.FailingWaits {
+		i := slices.IndexFunc(waves, func(vm vmrestart.WaveVM) bool { return vm.ID == w.On })
+		waves[i].NeverMeets = append(waves[i].NeverMeets, w.Ready)
+	}
 	f.Runs = vmrestart.StartTimes(waves, started, vmrestart.StartPace{PerHost: o.Limits.StartsPerHost, Total: o.StartsTotal, Took: start})
 	return f
 }

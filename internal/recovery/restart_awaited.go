@@ -35,23 +35,15 @@ func AwaitedConditions(s *ledger.State) map[haven.HostID][]Condition {
 	if len(waits) == 0 {
 		return nil
 	}
-	vms := make([]vmrestart.WaveVM, 0, len(s.VMs))
-	for id, vm := range s.VMs {
-		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Phase: vmrestart.WaveRunning, After: waits[id]}
-		if w.After != nil {
-			w.Phase = vmrestart.WaveQueued
-		}
-		vms = append(vms, w)
-	}
 	all := map[haven.HostID][]Condition{}
-	for id, conditions := range vmrestart.Awaited(vms) {
+	for id, conditions := range vmrestart.Awaited(queueOf(s, waits)) {
 		vm := s.VMs[id]
 		if vm.Phase == ledger.PhaseFreed {
 			continue
 		}
 		all[vm.Owner] = append(all[vm.Owner], Condition{id, haven.ReadyRunning})
 		for _, ready := range conditions {
-			if kind, _, err := ready.Parse(); err == nil && (kind == haven.ReadyAgent || kind == haven.ReadyTCP) {
+			if needsGuest(ready) {
 				all[vm.Owner] = append(all[vm.Owner], Condition{id, ready})
 			}
 		}
@@ -61,4 +53,17 @@ func AwaitedConditions(s *ledger.State) map[haven.HostID][]Condition {
 		all[host] = list[:min(len(list), MaxAwaited)]
 	}
 	return all
+}
+
+// queueOf describes all VMs as if those in waits were queued, and the others ran.
+func queueOf(s *ledger.State, waits map[haven.VMID][]haven.StartAfter) []vmrestart.WaveVM {
+	vms := make([]vmrestart.WaveVM, 0, len(s.VMs))
+	for id, vm := range s.VMs {
+		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Phase: vmrestart.WaveRunning, After: waits[id]}
+		if w.After != nil {
+			w.Phase = vmrestart.WaveQueued
+		}
+		vms = append(vms, w)
+	}
+	return vms
 }

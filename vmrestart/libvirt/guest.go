@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/localnet"
 )
 
 // AskAgent returns nil if the VM's guest agent answers. libvirtd waits 5 s for an agent that has never
@@ -45,31 +47,64 @@ const (
 // guest's addresses from libvirt's DHCP leases, else from the guest agent, else from the host's ARP
 // table.
 func (c *Client) TryPort(ctx context.Context, id haven.VMID, port int) error {
-	addressesFrom := func(source lv.DomainInterfaceAddressesSource) func(*lv.Libvirt, lv.Domain) ([]netip.Addr, error) {
-		return func(l *lv.Libvirt, d lv.Domain) ([]netip.Addr, error) {
-			found, err := l.DomainInterfaceAddresses(d, uint32(source), 0)
-			return guestAddresses(found), err
-		}
+	_, _, err := c.connectToGuest(ctx, id, port, leasedAddresses, agentAddresses, c.neighbours)
+	if err != nil {
+		return fmt.Errorf("try port %d of VM %s: %w", port, id, err)
 	}
-	var last error
-	for _, source := range []func(*lv.Libvirt, lv.Domain) ([]netip.Addr, error){
-		addressesFrom(lv.DomainInterfaceAddressesSrcLease), addressesFrom(lv.DomainInterfaceAddressesSrcAgent), c.neighbours,
-	} {
+	return nil
+}
+
+// RehearsePort is TryPort as it would work on a host where the VM has just started. It does not use the ARP table,
+// which has a guest only after it has talked to that very host. If the connection needed an address of this host
+// that libvirt does not provide, it returns that subnet.
+func (c *Client) RehearsePort(ctx context.Context, id haven.VMID, port int) (netip.Prefix, error) {
+	addr, source, err := c.connectToGuest(ctx, id, port, leasedAddresses, agentAddresses)
+	leased := source == 0
+	if err != nil || leased {
+		return netip.Prefix{}, err
+	}
+	host, _ := localnet.ReadHost(c.opts.ProcRoot) // After an error, the subnet is unknown.
+	return host.SubnetOf(addr), nil
+}
+
+// addressSource finds the IP addresses of a guest.
+type addressSource = func(*lv.Libvirt, lv.Domain) ([]netip.Addr, error)
+
+func leasedAddresses(l *lv.Libvirt, d lv.Domain) ([]netip.Addr, error) {
+	found, err := l.DomainInterfaceAddresses(d, uint32(lv.DomainInterfaceAddressesSrcLease), 0)
+	return guestAddresses(found), err
+}
+
+func agentAddresses(l *lv.Libvirt, d lv.Domain) ([]netip.Addr, error) {
+	found, err := l.DomainInterfaceAddresses(d, uint32(lv.DomainInterfaceAddressesSrcAgent), 0)
+	return guestAddresses(found), err
+}
+
+// connectToGuest tries a port at the addresses from each source in turn. It returns the address that accepted the
+// connection, and the index of its source.
+func (c *Client) connectToGuest(ctx context.Context, id haven.VMID, port int, sources ...addressSource) (netip.Addr, int, error) {
+	var lookupErr, dialErr error
+	for i, source := range sources {
 		found, err := askGuest(ctx, c, id, "find addresses", source)
 		if err != nil {
-			last = err
+			lookupErr = err
 			continue
 		}
 		for _, addr := range found[:min(len(found), maxGuestAddresses)] {
-			if last = c.dialGuest(ctx, netip.AddrPortFrom(addr, uint16(port))); last == nil {
-				return nil
+			err := c.dialGuest(ctx, netip.AddrPortFrom(addr, uint16(port)))
+			if err == nil {
+				return addr, i, nil
 			}
+			dialErr = cmp.Or(dialErr, err) // The first address is usually the guest's main one.
 		}
 	}
-	if last == nil {
-		last = errors.New("its IP address is unknown")
+	switch {
+	case dialErr != nil:
+		return netip.Addr{}, 0, dialErr
+	case lookupErr != nil:
+		return netip.Addr{}, 0, fmt.Errorf("its IP address is unknown: %w", lookupErr)
 	}
-	return fmt.Errorf("try port %d of VM %s: %w", port, id, last)
+	return netip.Addr{}, 0, errors.New("its IP address is unknown")
 }
 
 // guestAddresses returns the routable addresses of a guest. It drops others, such as loopback

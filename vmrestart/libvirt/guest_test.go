@@ -132,4 +132,14 @@ func TestTryPortTriesGuestAddressesInOrder(t *testing.T) {
 		}
 		c.Close()
 	}
+	// A rehearsal does without the ARP table, which the VM's next host would lack.
+	for open, want := range map[string]bool{"192.168.1.5:80": true, "192.168.1.6:80": true, "192.168.1.7:80": false} {
+		n := &guestNet{open: open}
+		c := New(Options{Socket: f.Socket, Host: "h1", Boot: "b1", Net: n, ProcRoot: root})
+		_, err := c.RehearsePort(t.Context(), libvirttest.VMNumber(1), 80)
+		if (err == nil) != want || slices.Contains(n.tried, "192.168.1.7:80") {
+			t.Errorf("a rehearsal with %s open: %v after %q", open, err, n.tried)
+		}
+		c.Close()
+	}
 }

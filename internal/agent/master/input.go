@@ -100,6 +100,8 @@ func (rn *Reconciler) HostView(now time.Time, h detector.HostResult, rep *eviden
 		v.Observed.ReportAt = rep.At
 		v.Capabilities = rep.Capabilities
 		v.Ready = readySince(rep)
+		v.Trials = trialResults(rep.Trials)
+		v.Addresses = rep.Setup.Addresses
 		v.HungGuests = rep.HungGuests
 		v.RawInventory = rep.LastInventory
 		v.Load = rep.Load

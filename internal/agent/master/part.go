@@ -86,6 +86,7 @@ type Reconciler struct {
 	phases            *prom.Histogram
 	writes            writesCache
 	readinessChecks   atomic.Pointer[map[haven.HostID][]recovery.Condition]
+	trials            trialLists
 	guardChecksum     atomic.Value // the latest checksum of guardLists
 	guardLists        guardLists
 	passLock          chan struct{} // held during a reconcile pass, and during a restore of the ledger

@@ -79,6 +79,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		out = m.machine.Step(s, in)
 		awaited := recovery.AwaitedConditions(s)
 		rn.readinessChecks.Store(&awaited)
+		rn.trials.update(s, at)
 		rn.guardChecksum.Store(rn.guardLists.checksum(s, at))
 		m.input.Store(&in)
 		rn.surveyNetworksIfNewTerm(m)

@@ -73,6 +73,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	}
 	sv.d.Transition.Observe(r.Host, r.Pace, &ack)
 	ack.Ready = sv.reconciler.readinessChecksFor(r.Host)
+	ack.Trials = sv.reconciler.trials.of(r.Host)
 	ack.GuardSum, _ = sv.reconciler.guardChecksum.Load().(string)
 	sv.d.Power.Readings.RecordAlive(r.Host, sv.d.Power.DeviceKeys(r.Host), r.Boot, time.Now())
 	rep := sv.d.Evidence.ReportOf(r.Host)

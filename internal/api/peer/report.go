@@ -53,6 +53,8 @@ type Report struct {
 	ProtectedSHA string `json:"protected_sha,omitempty"`
 	// Ready holds the results of the readiness checks that the master requested.
 	Ready []VMReady `json:"ready,omitempty"`
+	// Trials holds the results of Ack.Trials, sorted.
+	Trials []TrialResult `json:"trials,omitempty"`
 	// DiskFaults are the disks of VMs here whose requests keep failing, sorted by VM.
 	DiskFaults []haven.DiskFault `json:"disk_faults,omitempty"`
 	// HungGuests are VMs that run here while their guests hang.
@@ -164,6 +166,16 @@ type ReadinessCheck struct {
 	Ready haven.Readiness `json:"ready"`
 }
 
+// TrialResult says whether a condition that other VMs would wait for after a failure can be met.
+type TrialResult struct {
+	VM    haven.VMID      `json:"vm"`
+	Ready haven.Readiness `json:"ready"`
+	// Failure is why the test of the condition keeps failing. It is empty if the test has passed.
+	Failure string `json:"failure,omitempty"`
+	// Subnet is set if the test has passed through the host's own address in that subnet.
+	Subnet netip.Prefix `json:"subnet,omitzero"`
+}
+
 // ObserverView is the state of an agent's own network, detection loop and stores. It tells the master
 // whether to trust what the agent observes about other hosts.
 type ObserverView struct {
@@ -262,6 +274,8 @@ type Ack struct {
 	WatchedHosts []haven.HostID `json:"watch,omitempty"`
 	// Ready lists the readiness checks that the master requests.
 	Ready []ReadinessCheck `json:"ready,omitempty"`
+	// Trials lists the conditions that no VM may be waiting for now, but that are to be tried once.
+	Trials []ReadinessCheck `json:"trials,omitempty"`
 	// Settings names the ledger's settings. An agent that has others fetches them.
 	Settings SettingsID `json:"settings,omitzero"`
 	// Drained says that the host is about to be removed, and must disarm its watchdog.

@@ -27,6 +27,10 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 			b.note(Warn, p.Hosts, p.Detail, "Nobody can reach a guest whose network is down.", p.Fix+".")
 		case p.Cause == client.CauseNetworkLocal:
 			b.note(Warn, p.Hosts, p.Detail, "Each host has its own network of that name.", p.Fix+".")
+		case p.Cause == client.CauseSmallReserve:
+			b.note(Warn, p.Hosts, p.Detail, "The kernel would then swap, or kill VMs or those programs.", p.Fix+".")
+		case p.Cause == client.CauseStartCondition:
+			b.note(Warn, p.Hosts, p.Detail, "The VM stays down until that wait times out.", p.Fix+".")
 		case p.Cause == client.CauseSharedDirectory && p.Level == client.LevelWarning:
 			b.note(Warn, p.Hosts, p.Detail, "Other hosts could change its files, and it hangs when the storage does.", p.Fix+".")
 		case p.Cause == client.CauseRootNotSquashed:

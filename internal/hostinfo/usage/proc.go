@@ -33,6 +33,7 @@ func Read(proc fs.FS, vms map[int]haven.VMID) (Counters, error) {
 	if vmstat, err := fs.ReadFile(proc, "vmstat"); err == nil {
 		c.SwappedIn = value(vmstat, "pswpin", 0)
 	}
+	c.HostMiB = hostMemoryKiB(proc, mem, vms) >> 10
 	for pid, id := range vms {
 		line, err := fs.ReadFile(proc, strconv.Itoa(pid)+"/stat")
 		if end := strings.LastIndexByte(string(line), ')'); err == nil && end >= 0 { // The name may hold any character.
@@ -40,6 +41,27 @@ func Read(proc fs.FS, vms map[int]haven.VMID) (Counters, error) {
 		}
 	}
 	return c, nil
+}
+
+// hostMemoryKiB returns the memory that the kernel and programs other than VMs use, and would not give back on demand.
+// It subtracts what the VMs really have, so balloons and untouched guest memory make no difference. Pages that KSM
+// has merged are subtracted once for each VM, which errs in the host's favour.
+func hostMemoryKiB(proc fs.FS, meminfo []byte, vms map[int]haven.VMID) uint64 {
+	var notTheHosts uint64
+	// Huge pages are accounted for separately. The last two hold mostly the guests' page tables and swapped pages.
+	for _, key := range []string{"MemAvailable:", "Hugetlb:", "SecPageTables:", "Zswap:"} {
+		notTheHosts += value(meminfo, key, 0)
+	}
+	// ZFS's cache shrinks to c_min under pressure, but the kernel does not count it as available.
+	arc, _ := fs.ReadFile(proc, "spl/kstat/zfs/arcstats") // It is missing without ZFS.
+	arcBytes := value(arc, "size", 1)
+	notTheHosts += (arcBytes - min(arcBytes, value(arc, "c_min", 1))) >> 10
+	for pid := range vms {
+		status, _ := fs.ReadFile(proc, strconv.Itoa(pid)+"/status") // A process that has ended has no memory.
+		notTheHosts += value(status, "RssAnon:", 0) + value(status, "RssShmem:", 0) + value(status, "VmPTE:", 0)
+	}
+	total := value(meminfo, "MemTotal:", 0)
+	return total - min(total, notTheHosts)
 }
 
 // value returns a number from the line whose first word is key, or 0. Columns count from 0 after the key.

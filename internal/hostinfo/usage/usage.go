@@ -1,4 +1,4 @@
-// Package usage measures how much CPU and memory a host and its VMs really use, for rebalancing.
+// Package usage measures how much CPU and memory a host and its VMs really use, for placement and rebalancing.
 package usage
 
 import (
@@ -19,6 +19,9 @@ const (
 	// many pages a second. Some distributions turn the first figure off.
 	stalledPercent = 10
 	swapInRate     = 256
+
+	// hostMemoryStepMiB is the smallest change of Report.HostMiB, so that noise does not change the plans.
+	hostMemoryStepMiB = 256
 )
 
 // Counters is one reading of the kernel's counters.
@@ -31,6 +34,8 @@ type Counters struct {
 	Stalled      time.Duration
 	SwappedIn    uint64
 	AvailableMiB uint64
+	// HostMiB is the memory of the kernel and of programs other than VMs, without caches and huge pages.
+	HostMiB uint64
 }
 
 // Report is a host's use over the last Span. CPU figures are in thousandths of one CPU.
@@ -46,6 +51,10 @@ type Report struct {
 	// MemoryPressure is set if the host is short of memory, and was so for most of a whole Span.
 	MemoryPressure bool   `json:"memory_pressure,omitempty"`
 	AvailableMiB   uint64 `json:"available_mib"`
+	// HostMiB is the memory that the host needs for itself now; see Counters. LastingHostMiB is the least that it has
+	// needed in the last Span, and is 0 unless Full is set.
+	HostMiB        uint64 `json:"host_mib,omitempty"`
+	LastingHostMiB uint64 `json:"lasting_host_mib,omitempty"`
 }
 
 // sample is the use between two readings.
@@ -53,6 +62,7 @@ type sample struct {
 	cpu, other     int
 	vms            map[haven.VMID]int
 	memoryPressure bool
+	hostMiB        uint64
 	// vmSetChanged means that a VM came or went. Its CPU time then counts as other.
 	vmSetChanged bool
 }
@@ -83,8 +93,22 @@ func (w *Window) Add(now time.Time, c Counters) *Report {
 	}
 	s.vmSetChanged = len(s.vms) != len(c.VMs) || len(s.vms) != len(last.VMs)
 	s.memoryPressure = c.Stalled-last.Stalled >= took*stalledPercent/100 || float64(c.SwappedIn)-float64(last.SwappedIn) >= swapInRate*took.Seconds()
+	// A single reading is too high while a VM starts or exits, because its memory then has no known owner.
+	s.hostMiB = w.steadyHostMiB(min(last.HostMiB, c.HostMiB))
 	w.samples = append(w.samples[max(0, len(w.samples)+1-samplesKept):], s)
 	return w.report(s)
+}
+
+// steadyHostMiB returns the previous figure, unless the measured one is at least a step away from it.
+func (w *Window) steadyHostMiB(measured uint64) uint64 {
+	if len(w.samples) == 0 {
+		return measured
+	}
+	previous := w.samples[len(w.samples)-1].hostMiB
+	if max(previous, measured)-min(previous, measured) < hostMemoryStepMiB {
+		return previous
+	}
+	return measured
 }
 
 func (w *Window) report(latest sample) *Report {
@@ -97,12 +121,18 @@ func (w *Window) report(latest sample) *Report {
 		r.VMs[id] = w.mean(func(s sample) (int, bool) { n, ok := s.vms[id]; return n, ok })
 	}
 	short := 0
+	leastHostMiB := latest.hostMiB
 	for _, s := range w.samples {
+		leastHostMiB = min(leastHostMiB, s.hostMiB)
 		if s.memoryPressure {
 			short++
 		}
 	}
 	r.MemoryPressure = r.Full && latest.memoryPressure && short > samplesKept*3/4
+	r.HostMiB = latest.hostMiB
+	if r.Full {
+		r.LastingHostMiB = leastHostMiB
+	}
 	return r
 }
 

@@ -68,3 +68,58 @@ func TestWindow(t *testing.T) {
 		t.Error("readings from before a gap still count")
 	}
 }
+
+// The host has 16 GiB, and one VM with the process ID 7.
+func TestHostMemoryIsWhatNeitherVMsNorCachesHave(t *testing.T) {
+	const arc = "name type data\nc_min 4 536870912\nsize 4 8589934592\n"
+	for name, tt := range map[string]struct {
+		meminfo, vm, arc string
+		wantMiB          uint64
+	}{
+		"OSDs":                   {meminfo: "MemAvailable: 3145728 kB", wantMiB: 13312},
+		"page cache":             {meminfo: "MemFree: 1024 kB\nMemAvailable: 15728640 kB", wantMiB: 1024},
+		"a guest":                {meminfo: "MemAvailable: 3145728 kB", vm: "RssAnon:\t12582912 kB", wantMiB: 1024},
+		"a guest with virtiofs":  {meminfo: "MemAvailable: 3145728 kB", vm: "RssShmem:\t12582912 kB", wantMiB: 1024},
+		"an untouched guest":     {meminfo: "MemAvailable: 14680064 kB", vm: "VmSize: 12582912 kB\nRssAnon: 1048576 kB", wantMiB: 1024},
+		"OSDs beside that guest": {meminfo: "MemAvailable: 3145728 kB", vm: "VmSize: 12582912 kB\nRssAnon: 1048576 kB", wantMiB: 12288},
+		"merged pages":           {meminfo: "MemAvailable: 8388608 kB", vm: "RssAnon: 12582912 kB", wantMiB: 0},
+		"huge pages":             {meminfo: "MemAvailable: 3145728 kB\nHugetlb: 12582912 kB", wantMiB: 1024},
+		"ZFS":                    {meminfo: "MemAvailable: 7340032 kB", arc: arc, wantMiB: 1536},
+	} {
+		proc := fstest.MapFS{
+			"stat":                   {Data: []byte("cpu 1\ncpu0 1\n")},
+			"meminfo":                {Data: []byte("MemTotal: 16777216 kB\n" + tt.meminfo)},
+			"7/status":               {Data: []byte(tt.vm)},
+			"spl/kstat/zfs/arcstats": {Data: []byte(tt.arc)},
+		}
+		got, err := Read(proc, map[int]haven.VMID{7: "vm", 8: "ended"})
+		if err != nil || got.HostMiB != tt.wantMiB {
+			t.Errorf("%s: got %d MiB, want %d: %v", name, got.HostMiB, tt.wantMiB, err)
+		}
+	}
+}
+
+func TestHostMemoryIsSteady(t *testing.T) {
+	var w Window
+	now, c := time.Unix(0, 0), Counters{CPUs: 1}
+	check := func(when string, readings int, mib, want, wantLasting uint64) {
+		t.Helper()
+		var r *Report
+		for range readings {
+			now = now.Add(Interval)
+			c.Total++
+			c.HostMiB = mib
+			r = w.Add(now, c)
+		}
+		if r.HostMiB != want || r.LastingHostMiB != wantLasting {
+			t.Errorf("%s: got %d MiB, of which %d last; want %d and %d", when, r.HostMiB, r.LastingHostMiB, want, wantLasting)
+		}
+	}
+	check("at first", 2, 1000, 1000, 0)
+	check("with noise", samplesKept, 1200, 1000, 1000)
+	check("while a VM exits", 1, 9000, 1000, 1000)
+	check("after it has exited", 1, 900, 1000, 1000)
+	check("when a program has grown", 2, 9000, 9000, 1000)
+	check("when that lasts", samplesKept, 9000, 9000, 9000)
+	check("when it has ended", 1, 1000, 1000, 1000)
+}

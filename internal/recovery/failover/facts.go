@@ -110,6 +110,10 @@ type Host struct {
 	LostAutostarts []string
 	// Overcommitted means that its VMs have more memory than restart.memory_percent allows.
 	Overcommitted bool
+	// SmallReserve is set if its own programs use much more memory than is reserved for them.
+	SmallReserve *recovery.SmallReserve
+	// FailingWaits are the start_after conditions of its VMs that would not be met after a failure.
+	FailingWaits []recovery.FailingWait
 	// ActiveVMs counts the VMs that its heartbeats must list, protected or not.
 	ActiveVMs int
 	// Unchecked counts its VMs whose needs were not checked on other hosts yet.
@@ -125,6 +129,10 @@ func Predicted(p *recovery.Predictor, id haven.HostID) Host {
 	h.ActiveVMs = p.ActiveVMs(id)
 	h.Routers = p.Routers(id)
 	h.Served = p.Served(id)
+	h.FailingWaits = p.FailingWaits(id)
+	if small, found := p.SmallReserve(id); found {
+		h.SmallReserve = &small
+	}
 	if missing, found := p.MissingLease(id); found {
 		h.MissingLease = &missing
 	}

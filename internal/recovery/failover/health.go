@@ -2,6 +2,7 @@ package failover
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -78,12 +79,31 @@ func healthFindings(f Facts) (all []finding) {
 			warn(client.CauseAutostartLost, name+" is not protected and no longer starts with its host, which went down before Haven had restored its autostart",
 				"If 'haven vms' shows it on no other host, run on {host}: virsh autostart "+plain.ShellQuote(name))
 		}
+		if r := h.SmallReserve; r != nil {
+			detail := fmt.Sprintf("programs other than VMs use %.1f GiB of memory, but %.1f GiB are reserved for them, "+
+				"so the host can run out of memory if it gets more VMs", float64(r.UsedMiB)/1024, float64(r.ReserveMiB)/1024)
+			warn(client.CauseSmallReserve, detail, "Limit those programs on {host}, or raise restart.memory_reserve_mib, which applies to all hosts")
+		}
+		for _, w := range h.FailingWaits {
+			warn(client.CauseStartCondition, "after a failure, "+w.Name+" "+w.Consequence(), fixFailingWait(w))
+		}
 		if h.Health.HelperDown {
 			warn(client.CauseHelperDown, "haven-helper does not answer, so a crashed agent is harder to tell from a dead host",
 				"On {host}: systemctl restart haven-helper")
 		}
 	}
 	return all
+}
+
+func fixFailingWait(w recovery.FailingWait) string {
+	const orDelay = ", or change the condition in start_after to a delay"
+	switch {
+	case len(w.OnlyOn) > 0:
+		return "Give each host an address in that network" + orDelay
+	case w.Ready == haven.ReadyAgent:
+		return "Run QEMU's guest agent in " + w.OnName + orDelay
+	}
+	return "Run QEMU's guest agent in " + w.OnName + " and let the hosts reach the port" + orDelay
 }
 
 // overdueFindings returns a blocking finding if the host has Overdue VMs, which can no longer count as safe.

@@ -100,6 +100,11 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 		if v.NoNetwork != "" {
 			v.Notes = append(slices.Clip(v.Notes), fmt.Sprintf("it would be cut off: on %s, %s", v.To, v.NoNetwork))
 		}
+		for _, w := range f.forecasts[cause].FailingWaits {
+			if w.VM == v.VM {
+				v.Notes = append(slices.Clip(v.Notes), "it "+w.Consequence())
+			}
+		}
 		open := f.Predictions[cause][vm.Last].UncertainTarget
 		mayRestartElsewhere := v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm)
 		switch o := route.Obstacles.First(); {

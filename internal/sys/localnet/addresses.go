@@ -48,6 +48,16 @@ func (h Host) Resolve(name string) []netip.Addr {
 	return addresses
 }
 
+// SubnetOf returns the subnet in which this host is a neighbour of an address, or the zero value if there is none.
+func (h Host) SubnetOf(addr netip.Addr) netip.Prefix {
+	for _, p := range h.prefixes {
+		if p.Contains(addr) {
+			return p.Masked()
+		}
+	}
+	return netip.Prefix{}
+}
+
 // Loopback reports whether a name or address leads every host to itself.
 func Loopback(name string) bool { return len(Host{}.Resolve(name)) > 0 }
 

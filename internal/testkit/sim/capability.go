@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"net"
+	"net/netip"
 	"sync"
 	"syscall"
 	"time"
@@ -206,6 +207,13 @@ func (h hypervisor) TryPort(ctx context.Context, id haven.VMID, port int) error 
 		return err
 	}
 	return h.v.TryPort(ctx, id, port)
+}
+
+func (h hypervisor) RehearsePort(ctx context.Context, id haven.VMID, port int) (netip.Prefix, error) {
+	if err := h.l.gate(ctx); err != nil {
+		return netip.Prefix{}, err
+	}
+	return h.v.RehearsePort(ctx, id, port)
 }
 
 func (h hypervisor) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error) {

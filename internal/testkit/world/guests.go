@@ -3,6 +3,7 @@ package world
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 
 	"github.com/haven-ha/haven"
@@ -29,6 +30,11 @@ func (h *Hypervisor) AskAgent(ctx context.Context, id haven.VMID) error { return
 // TryPort connects to a TCP port of a VM.
 func (h *Hypervisor) TryPort(ctx context.Context, id haven.VMID, _ int) error {
 	return h.askGuest(ctx, id)
+}
+
+// RehearsePort is TryPort. Every host reaches every guest, so none needs an address in a subnet.
+func (h *Hypervisor) RehearsePort(ctx context.Context, id haven.VMID, _ int) (netip.Prefix, error) {
+	return netip.Prefix{}, h.askGuest(ctx, id)
 }
 
 // Busy sets the VMs that show disk activity even though they do not respond.

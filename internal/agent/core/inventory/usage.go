@@ -22,7 +22,7 @@ func (w *Watcher) MeasureUsage(ctx context.Context, read func(context.Context) (
 		if err == nil {
 			report = window.Add(time.Now(), counters)
 		} else if !failing && ctx.Err() == nil {
-			log.Warn("cannot measure the host's load for rebalancing", "error", err)
+			log.Warn("cannot measure the host's load", "error", err)
 		}
 		failing = err != nil
 		w.usage.Store(report)

@@ -33,6 +33,7 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 	rp.setRegistered()
 	rp.d.Heartbeats.SetWatched(ack.WatchedHosts)
 	rp.d.Health.Conditions.SetWatched(ack.Ready)
+	rp.d.Health.Trials.SetWanted(ack.Trials)
 	rp.d.Guard.SetMasterChecksum(ack.GuardSum)
 	if ack.WantInventory {
 		return true // The master lacks the inventory, so its lists of VMs mean nothing yet.

@@ -199,6 +199,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.RevokedSum = rp.d.Revoked.Sum()
 	rep.Settings = rp.d.Settings.State()
 	rep.Ready = rp.d.Health.Conditions.Report(time.Now(), rp.d.Inventory.RunningSince)
+	rep.Trials = rp.d.Health.Trials.Report(rp.d.Inventory.RunningSince)
 	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
 	rep.DiskFaults = rp.d.DiskFaults()
 	rp.assignNumber(rep)

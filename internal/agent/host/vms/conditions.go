@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -21,6 +22,9 @@ type Guests interface {
 	AskAgent(ctx context.Context, id haven.VMID) error
 	// TryPort connects to a TCP port of a VM, and returns nil if the connection is accepted.
 	TryPort(ctx context.Context, id haven.VMID, port int) error
+	// RehearsePort is TryPort with only the means that the VM's next host would have too. It returns the subnet
+	// in which that host needs an address, if there is one.
+	RehearsePort(ctx context.Context, id haven.VMID, port int) (netip.Prefix, error)
 	// Heartbeat reports whether a VM's guest agent responds. No means that it is connected but
 	// silent. A missing agent, or any doubt, is Unknown.
 	Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error)

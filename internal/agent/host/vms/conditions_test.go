@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -26,6 +27,10 @@ type fakeGuests struct {
 }
 
 func (g *fakeGuests) AskAgent(ctx context.Context, id haven.VMID) error { return g.TryPort(ctx, id, 0) }
+
+func (g *fakeGuests) RehearsePort(ctx context.Context, id haven.VMID, port int) (netip.Prefix, error) {
+	return netip.Prefix{}, g.TryPort(ctx, id, port)
+}
 
 func (g *fakeGuests) Heartbeat(context.Context, haven.VMID) (haven.Tri, error) { return haven.Yes, nil }
 

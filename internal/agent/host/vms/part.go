@@ -126,6 +126,7 @@ type Health struct {
 
 	// Conditions are the readiness conditions of local VMs that other VMs wait for.
 	Conditions *Conditions
+	Trials     *Trials
 	Guests     *GuestChecks
 }
 
@@ -161,7 +162,7 @@ func New(d Deps) *Parts {
 		Migrations:  migrations,
 		Health: &Health{
 			d: &d, definitions: definitions,
-			Conditions: newConditions(), Guests: newGuestChecks(d.Config.Current().Response.GuestHung.Silence),
+			Conditions: newConditions(), Trials: newTrials(), Guests: newGuestChecks(d.Config.Current().Response.GuestHung.Silence),
 		},
 		Responses: &Responses{d: &d, definitions: definitions, migrations: migrations},
 		Stopped:   &StoppedVMs{d: &d, definitions: definitions, migrations: migrations, orders: orders},

@@ -134,6 +134,8 @@ const (
 	// idleLimit ends a simulation in which nothing has changed for that long. It exceeds the retry delays of fencing and
 	// starts that are worth waiting for.
 	idleLimit = 45 * time.Second
+	// maxStartOrderWait is how much longer a simulation may run because VMs wait for each other.
+	maxStartOrderWait = 10 * time.Minute
 )
 
 // simulation is the state of one running drill.
@@ -157,6 +159,9 @@ type simulation struct {
 	wake     time.Duration // when the recovery's next step is due
 	last     detectorResult
 	lastHold haven.Hold // what last kept the detector or the recovery from acting
+
+	failingWaits   []recovery.FailingWait
+	startOrderWait time.Duration // how long VMs have waited for each other
 }
 
 type event struct {
@@ -180,24 +185,43 @@ func Simulate(ctx context.Context, s Scene, cause recovery.Cause) (Result, error
 	if err := p.ledger.Restore(s.Ledger); err != nil {
 		return Result{}, err
 	}
-	p.ledger.View(func(_ *ledger.State, at ledger.Position) { p.index = at.Index })
+	p.ledger.View(func(st *ledger.State, at ledger.Position) {
+		p.index = at.Index
+		p.failingWaits = recovery.FindFailingWaits(st, s.View.Hosts)
+	})
 	for id, v := range s.View.Hosts {
 		if id != s.Host {
 			p.hosts[id] = v
 		}
 	}
-	for after := stepInterval; after <= maxDuration+s.lastDeadline()+s.Recovery.DumpWait+s.longestLock(); after += stepInterval {
+	limit := maxDuration + s.lastDeadline() + s.Recovery.DumpWait + s.longestLock()
+	for after := stepInterval; after <= limit+p.startOrderWait; after += stepInterval {
 		if err := ctx.Err(); err != nil {
 			return Result{}, fmt.Errorf("simulate the failure of %s: %w", s.Host, err)
 		}
 		if err := p.step(ctx, after); err != nil {
 			return Result{}, err
 		}
+		if p.startOrderWait < maxStartOrderWait && p.waitsForStartOrder() {
+			p.startOrderWait += stepInterval
+			continue
+		}
 		if p.over(after) {
 			break
 		}
 	}
 	return p.result(), nil
+}
+
+// waitsForStartOrder reports whether a VM of the failed host waits for another VM. Every such wait ends.
+func (p *simulation) waitsForStartOrder() (waits bool) {
+	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		in := p.incident(s)
+		waits = in != nil && slices.ContainsFunc(in.VMs, func(id haven.VMID) bool {
+			return s.VMs[id] != nil && s.VMs[id].Hold.Reason == haven.HoldStartAfter
+		})
+	})
+	return waits
 }
 
 // step runs the events that are due, then the detector, and then the recovery if its input has changed or its
@@ -268,7 +292,10 @@ func (p *simulation) countDown(after time.Duration, now time.Time, v *recovery.H
 func (p *simulation) decide(ctx context.Context, after time.Duration, in recovery.Input) error {
 	for range 20 {
 		var out recovery.Output
-		p.ledger.View(func(s *ledger.State, _ ledger.Position) { out = p.rec.Step(s, in) })
+		p.ledger.View(func(s *ledger.State, _ ledger.Position) {
+			recovery.AssumeReady(s, in.Hosts, p.failingWaits)
+			out = p.rec.Step(s, in)
+		})
 		in.Done = nil
 		p.wake = after + out.Wake
 		taken, err := p.commit(out.Commands)
