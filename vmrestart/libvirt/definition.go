@@ -40,7 +40,8 @@ type Parsed struct {
 	// VM's host knows their paths.
 	Volumes []Volume
 	// MACs are as in haven.VMInfo.
-	MACs string
+	MACs      string
+	Inherited Inherited
 
 	tpm          bool
 	hugePagesKiB uint64
@@ -62,7 +63,7 @@ func Parse(xml []byte) (Parsed, error) {
 	if err != nil {
 		return Parsed{}, fmt.Errorf("parse definition: %w", err)
 	}
-	p := Parsed{ID: id, Name: d.Name, VCPUs: 1}
+	p := Parsed{ID: id, Name: d.Name, VCPUs: 1, Inherited: inheritedBy(&d)}
 	if d.Name == "" {
 		return Parsed{}, fmt.Errorf("parse definition: no name")
 	}

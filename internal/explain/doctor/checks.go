@@ -37,7 +37,8 @@ func checks() []check {
 		{"watchdog", forEachHost(checkWatchdog)},
 		{"power-loss", combine(checkPowerLoss, checkLeases)},
 		{"capacity", checkCapacity},
-		{"failover", checkFailover},
+		{"networks", checkNetworks},
+		{"failover", combine(checkFailover, checkInherited)},
 		{"notify", forEachHost(checkNotifications)},
 		{"versions", checkVersions},
 		{"space", forEachHost(checkSpace)},
@@ -356,24 +357,16 @@ func withoutPatchNumber(version string) string {
 // versions compares the version of a program across hosts. If two or more hosts report one and all
 // agree, it is returned as same. If they disagree, differ lists the hosts for each version.
 func versions(s *Collected, of func(*Facts) string) (same, differ string) {
-	by := map[string][]haven.HostID{}
-	reported := 0
+	reported := map[haven.HostID]string{}
 	for i := range s.Facts {
 		if v := of(&s.Facts[i]); v != "" {
-			by[v] = append(by[v], s.Facts[i].Host)
-			reported++
+			reported[s.Facts[i].Host] = v
+			same = v
 		}
 	}
-	var parts []string
-	for _, v := range slices.Sorted(maps.Keys(by)) {
-		same = v
-		parts = append(parts, v+" on "+plain.JoinAtMost(by[v], 4))
-	}
-	switch {
-	case len(by) > 1:
-		return "", strings.Join(parts, "; ")
-	case reported < 2:
-		return "", ""
+	differ = describeDifference(reported)
+	if differ != "" || len(reported) < 2 {
+		return "", differ
 	}
 	return same, ""
 }

@@ -45,6 +45,9 @@ func healthy() *Collected {
 			f.Disks = []DiskDir{{Mount: nfs, VMs: []string{"web"}}}
 			f.Locks = []LockPlace{{Mount: nfs, ReleaseStepName: "filer", Step: ReleasePrediction{Verified: true}}}
 			f.VMs = &VMManager{Took: 20, QEMU: "7.2." + h.Zone, Libvirt: "9.0.0", Writes: []WritePlace{{Kind: StorageNFS, Name: "/srv"}}}
+			f.VMs.Inherited = []Inheritance{{Name: "win-" + string(h.Host), LocalTime: true, CPU: true}}
+			f.Traits = Traits{TimeZone: "UTC+01:00/+02:00", CPULevel: 3, Nested: haven.Yes}
+			f.Networks = healthyNetworks(h.Host)
 			f.Boot = Boot{GateEnabled: haven.Yes, LibvirtGuestsEnabled: haven.Yes, OnShutdown: "shutdown"}
 			f.Watchdog = Watchdog{Configured: "/dev/watchdog", Present: []string{"/dev/watchdog"}, View: &client.WatchdogView{State: "armed"}}
 			s.Devices = append(s.Devices, Devices{Host: h.Host, Devices: []client.DeviceStatus{{Device: "bmc", Level: 1, Tested: now, Trusted: true, Restore: "on"}}})
@@ -117,6 +120,18 @@ func TestEachFactCounts(t *testing.T) {
 				}
 			}
 		}, "fail agent [kvm-02] did not respond"},
+		{"spanning tree", func(s *Collected) { one(s).Networks[0].Blocks = 30 * time.Second }, "warn networks [kvm-02] each new port of the bridge br0 for 30 s"},
+		{"other MTU", func(s *Collected) { one(s).Networks[0].MTU = 9000 }, "warn networks [] MTU of the bridge br0: 1500 on kvm-01, kvm-03; 9000 on kvm-02"},
+		{"VLAN filtering", func(s *Collected) { one(s).Networks[0].VLANFiltering = true }, "warn networks [] enabled on kvm-02"},
+		{"other NAT subnet", func(s *Collected) { one(s).Networks[1].Addressing = "nat 192.168.124.1/24" }, "warn networks [] addresses of the libvirt network default"},
+		{"no DHCP reservation", func(s *Collected) { one(s).Networks[1].Reservations = nil }, "warn networks [kvm-02] 192.168.122.5 for"},
+		{"other time zone", func(s *Collected) {
+			one(s).Traits.TimeZone = "UTC+00:00"
+			s.Facts[0].VMs.Inherited, s.Facts[2].VMs.Inherited = nil, nil
+		}, "warn failover [kvm-02] on kvm-01, kvm-03, win-kvm-02 would start in another time zone"},
+		{"older CPUs", func(s *Collected) { s.Facts[0].Traits.CPULevel, s.Facts[2].Traits.CPULevel = 2, 2 }, "warn failover [kvm-02] below x86-64-v3"},
+		{"no nesting", func(s *Collected) { s.Facts[0].Traits.Nested, s.Facts[2].Traits.Nested = haven.No, haven.Unknown }, "warn failover [kvm-02] on kvm-01, win-kvm-02 would lose nested"},
+		{"the host's SMBIOS", func(s *Collected) { one(s).VMs.Inherited[0].SMBIOS = true }, "warn failover [kvm-02] serial number"},
 		{"no agent", func(s *Collected) { one(s).Agent, one(s).NoAgent = false, "nothing listens" }, "fail agent [kvm-02] nothing listens"},
 		{"bad configuration", func(s *Collected) { one(s).Config.Problems = []Problem{{At: "x:3: raft", What: "is wrong"}} }, "fail config [kvm-02] x:3: raft: is wrong"},
 		{"doubtful configuration", func(s *Collected) { one(s).Config.Warnings = []Problem{{What: "is odd"}} }, "warn config [kvm-02] is odd"},

@@ -31,6 +31,8 @@ type Facts struct {
 	Boot      Boot       `json:"boot"`
 	System    System     `json:"system,omitzero"`
 	Guard     Guard      `json:"start_guard,omitzero"`
+	Networks  []Network  `json:"networks,omitempty"`
+	Traits    Traits     `json:"traits,omitzero"`
 	// Lease is the state of the storage lease in the agent. It is nil if no agent runs, or the lease is off.
 	Lease *client.LeaseView `json:"lease,omitempty"`
 	// Locks lists the storage on which the host's protected VMs hold locks. ListsLocks is false if the
@@ -171,6 +173,8 @@ type VMManager struct {
 	LockManager string `json:"locks,omitempty"`
 	// BlockDeviceVMs are VMs with disks that are block devices.
 	BlockDeviceVMs []string `json:"devices,omitempty"`
+	// Inherited lists the VMs that can move to another host, and take something from their host.
+	Inherited []Inheritance `json:"inherited,omitempty"`
 	// Writes is the storage that protected VMs write to.
 	Writes []WritePlace `json:"writes,omitempty"`
 	// QEMU and Libvirt are version numbers.

@@ -116,6 +116,7 @@ func (n Needs) Of(ctx context.Context, xml []byte) ([]haven.Need, error) {
 	l.deviceFiles()
 	l.interfaces()
 	l.addHugePages()
+	l.tscFrequency()
 	l.otherServers()
 	if err := l.addHostLocalAddresses(); err != nil {
 		return nil, fmt.Errorf("list the needs of VM %s: %w", p.Name, err)

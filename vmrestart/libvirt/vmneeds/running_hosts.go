@@ -6,22 +6,23 @@ import (
 	"strconv"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
 
-// This file reads what the target's libvirt compares with the source's before it accepts a migration.
+// This file checks the frequency of the time stamp counter, as libvirt does before a start or a migration.
 
-// needTSCFrequency is the fixed frequency of a running guest's time stamp counter. Name is in Hz.
+// needTSCFrequency is the fixed frequency of a guest's time stamp counter. Name is in Hz.
 const needTSCFrequency haven.NeedKind = "tsc-frequency"
 
-// tscNeeds returns the need of a domain whose definition fixes the frequency of its time stamp counter.
-func tscNeeds(domain *domxml.Node) []haven.Need {
-	for _, timer := range domain.Child("clock").All("timer") {
-		if hz := timer.Attr("frequency"); timer.Attr("name") == "tsc" && hz != "" {
-			return []haven.Need{{Kind: needTSCFrequency, Name: hz}}
+// tscFrequency lists the frequency of the time stamp counter, if the definition fixes it.
+func (l *needList) tscFrequency() {
+	if l.def.Clock == nil {
+		return
+	}
+	for _, timer := range l.def.Clock.Timer {
+		if timer.Name == "tsc" && timer.Frequency > 0 {
+			l.add(needTSCFrequency, strconv.FormatUint(timer.Frequency, 10), "")
 		}
 	}
-	return nil
 }
 
 // checkTSC refuses what libvirt does: a frequency that is too far from the host's, on a CPU that is known not to scale it.

@@ -19,6 +19,9 @@ func TestFixedTSCFrequencyMustFitTheTarget(t *testing.T) {
 	if err != nil || len(needs) != 1 {
 		t.Fatalf("the needs are %v: %v", needs, err)
 	}
+	if start, err := (Needs{Client: c}).Of(t.Context(), []byte(d.XML)); err != nil || !slices.Contains(start, needs[0]) {
+		t.Errorf("a start needs %v: %v", start, err)
+	}
 	for counter, want := range map[string]haven.Tri{
 		"frequency='2000400000' scaling='no'":  haven.Yes,
 		"frequency='2000600000' scaling='no'":  haven.No,

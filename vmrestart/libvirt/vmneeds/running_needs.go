@@ -62,7 +62,7 @@ func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, err
 	if err != nil {
 		return haven.VMNeeds{Host: cpu}, err
 	}
-	all := slices.Concat(start, media, resources, cpu, tscNeeds(s.Root))
+	all := slices.Concat(start, media, resources, cpu)
 	return haven.VMNeeds{MachineType: p.Needs.MachineType, Networks: p.Needs.Networks, Host: all}, nil
 }
 

@@ -47,6 +47,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 		end()
 		f.Config, f.Clock, f.Certificates, f.Data, f.Watchdog, f.Boot = m.Config, m.Clock, m.Certificates, m.Data, m.Watchdog, m.Boot
 		f.System = m.System
+		f.Networks, f.Traits = m.Networks, m.Traits
 	}
 	if f.Config.SectionFingerprints == nil {
 		fillSharedSettings(&f.Config, dr.d.Config.Current())
@@ -60,6 +61,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 	f.Stores = dr.storeFacts(m.Mounts)
 	if dr.d.Hypervisor != nil {
 		f.VMs, f.Disks = VMFacts(ctx, dr.d.Hypervisor, dr.d.Definitions.ProtectedHere(), m)
+		f.VMs.Inherited = dr.withoutPinned(f.VMs.Inherited)
 		if f.VMs.Error == "" {
 			f.VMs.Writes = dr.writePlaces(ctx, m.Mounts)
 		}
@@ -125,6 +127,9 @@ func VMFacts(
 		xml, err := hyp.Definition(ctx, vm.ID)
 		if err != nil {
 			continue // The VM is gone, or the inventory reports the problem.
+		}
+		if protected(vm.ID) {
+			v.Inherited = addInheritance(v.Inherited, xml)
 		}
 		disks, _ := hyp.Disks(xml) // A definition that cannot be read has none.
 		for _, disk := range disks {

@@ -127,7 +127,10 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	if _, err := (watchdog.Finder{AllowSoft: self.Fencing.Watchdog.AllowSoftdog, Sys: m.path("sys"), Dev: m.path("dev")}).Choose(); err != nil {
 		t.Watchdog.Unusable = err.Error()
 	}
-	t.Watchdog.SeparateLinks = m.separateLinks(readSubnets(), self.Address, storeServers(cfg, t.Mounts))
+	nets, servers := readSubnets(), storeServers(cfg, t.Mounts)
+	t.Watchdog.SeparateLinks = m.separateLinks(nets, self.Address, servers)
+	t.Networks = m.networks(nets, slices.Concat(self.Addresses(), self.StorageAddresses, servers))
+	t.Traits = m.traits()
 	t.System = m.system(cfg, host, t.Mounts)
 	t.Certificates = certificates(cfg)
 	t.Data = volume(cfg.DataDir)
