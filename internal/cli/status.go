@@ -236,6 +236,9 @@ func (a *app) showCounts(st client.Status) {
 	case st.VMs == st.VMsUp:
 		vms = fmt.Sprintf("%d of %s running", st.VMsUp, protected)
 	}
+	if n := st.VMsNotWorking; n > 0 {
+		vms += "; " + plain.Count(n, "VM") + plain.SingularOrPlural(n, " does not work", " do not work")
+	}
 	a.printField("Hosts", hosts)
 	a.printField("VMs", vms)
 }

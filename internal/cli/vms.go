@@ -23,6 +23,9 @@ waits, is not protected or could not fail over. Give a name or UUID for one VM.
 STATE is waiting while a VM needs a new host, and starting while that host
 starts it. --wide adds the UUIDs, and the ledger's phase and epoch.
 
+GUEST says whether a guest works, as far as its host can see. The column is
+left out if that is unknown for all. For one VM, --wide says why it is unknown.
+
 Without a master, it shows what this host last knew of the protected VMs.`,
 		Example: "  haven vms\n  haven vms --wide\n  haven vms web-1",
 	}
@@ -65,6 +68,10 @@ func (a *app) showVMs(vms []client.VM) {
 	if a.wide {
 		head = append(head, "PHASE", "EPOCH", "VCPUS", "UUID")
 	}
+	showsGuests := slices.ContainsFunc(vms, func(v client.VM) bool { return guestCell(v) != "" })
+	if showsGuests {
+		head = append(head, "GUEST")
+	}
 	t := newTable(head...)
 	for _, v := range vms {
 		epoch := ""
@@ -74,6 +81,9 @@ func (a *app) showVMs(vms []client.VM) {
 		cells := []string{v.Name, stateOrPhase(v), string(v.Owner), protectedBy(v), string(v.Priority), formatMemory(v.MemoryMiB)}
 		if a.wide {
 			cells = append(cells, phase(v), epoch, fmt.Sprint(v.VCPUs), string(v.VM))
+		}
+		if showsGuests {
+			cells = append(cells, guestCell(v))
 		}
 		t.row(cells, a.vmNotes(v)...)
 	}
@@ -96,11 +106,8 @@ func vmState(v client.VM) string {
 	if v.Starting {
 		return "starting"
 	}
-	if v.StorageProblem != "" && v.State == haven.VMRunning {
-		return "running (storage fault)"
-	}
-	if v.NetworkProblem != "" && v.State == haven.VMRunning {
-		return "running (network down)"
+	if label := faultLabel(v); label != "" && v.State == haven.VMRunning {
+		return "running (" + label + ")"
 	}
 	if v.Reason == "" || (v.Reason != client.ReasonHeartbeat && v.State != haven.VMPaused && v.State != haven.VMShutOff && v.State != haven.VMCrashed) {
 		return string(v.State)
@@ -182,7 +189,7 @@ func storageNote(v client.VM) string {
 
 func (a *app) vmNotes(v client.VM) []string {
 	notes := []string{v.Why, labelled("held", a.holdText(v.Hold, v.HoldText)), plain.Capital(v.Adapted), labelled("failback", v.Failback), v.FirmwareWarning, v.CrashesText}
-	notes = append(notes, storageNote(v), networkNote(v))
+	notes = append(notes, storageNote(v), networkNote(v), guestNote(v))
 	if r := v.Readiness; r != nil && r.Hang == haven.No && v.Failover != client.FailoverBlocked {
 		notes = append(notes, labelled("failover", r.Text))
 	}
@@ -236,6 +243,9 @@ func (a *app) showVMFields(v client.VM) {
 	}
 	if o := obstacles(v); o != "" {
 		a.printField("Stays", "it can run on its host only: "+o)
+	}
+	if text := a.guestText(v); text != "" {
+		a.printField("Guest", text)
 	}
 	if note := networkNote(v); note != "" {
 		a.printField("Network", note)

@@ -104,6 +104,8 @@ type MapVM struct {
 	Unprotected bool          `json:"unprotected,omitempty"`
 	Manager     haven.Manager `json:"manager,omitempty"`
 	Hold        string        `json:"hold,omitempty"` // the reason only
+	// Guest is as in [VM], but is set only for a guest that does not work.
+	Guest *GuestStatus `json:"guest,omitempty"`
 	// NetworkProblem is as in [VM].
 	NetworkProblem string `json:"network_problem,omitempty"`
 	// StorageProblem is as in [VM].

@@ -60,6 +60,7 @@ const (
 	TopicHeldVMs     Topic = "held-vms"
 	TopicVMStops     Topic = "vm-stops"
 	TopicVMDisks     Topic = "vm-disks"
+	TopicVMGuest     Topic = "vm-guest" // a fault that its host sees
 	TopicVMNetwork   Topic = "vm-network"
 	TopicReadiness   Topic = "readiness"
 	TopicFenceDevice Topic = "fence-device"

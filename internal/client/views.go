@@ -198,7 +198,7 @@ type VM struct {
 	FailoverProblems []FailoverProblem `json:"failover_problems,omitempty"`
 	// Readiness says whether the VM would be restarted. Unlike Failover, it also considers fencing, the quorum and capacity.
 	Readiness *VMReadiness `json:"readiness,omitempty"`
-	// Guest says whether its guest works. It is nil for a VM that does not run.
+	// Guest says whether its guest works. It is nil for a VM that does not run, unless that is in a crash loop.
 	Guest *GuestStatus `json:"guest,omitempty"`
 	// NetworkProblem is set while one of its networks is down on its host. NetworkResponse says
 	// whether Haven moves it.
@@ -309,6 +309,8 @@ type Status struct {
 	VMs       int    `json:"vms"`
 	VMsUp     int    `json:"vms_up"`
 	Incidents int    `json:"incidents_open"`
+	// VMsNotWorking counts the VMs, protected or not, whose guests do not work. VMsUp may count them too.
+	VMsNotWorking int `json:"vms_not_working,omitempty"`
 	// ActionRequired lists what waits for an operator, at most 50 entries.
 	ActionRequired []ActionRequired `json:"action_required,omitempty"`
 	// Summaries describe what is wrong now and what ended in the last hour, the most urgent first.

@@ -212,6 +212,8 @@ func vmKinds() []Kind {
 			KindImageTaken, ClassVM, Critical, false, "An image was taken from {subject}",
 			"Check the guest's log for I/O errors. If it has any, reboot it and check its file systems.",
 		},
+		{"vm-not-working", ClassVM, Warning, true, "VMs on {host} do not work", seeStatus},
+		{"vm-not-working-over", ClassVM, Info, false, "The alarm about VMs on {host} has ended", ""},
 		{"vm-network-lost", ClassVM, Critical, true, "VMs on {host} are cut off from their network", checkUplink},
 		{"host-network-lost", ClassVM, Warning, true, "A guest network is down on {host}", checkUplink},
 		{"host-network-back", ClassVM, Info, false, "The guest networks of {host} work again", ""},

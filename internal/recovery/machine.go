@@ -49,6 +49,7 @@ type Machine struct {
 	alerts        *alerter
 	networkAlerts *networkAlerter
 	diskAlerts    *diskAlerter
+	guestAlerts   *guestAlerter
 }
 
 // New returns a machine for a master that has just been elected.
@@ -57,6 +58,7 @@ func New(cfg Config) *Machine {
 	m := &Machine{stepContext: sc, inventories: newInventoryCache(sc), fencing: newFencer(sc), alerts: newAlerter(sc)}
 	m.networkAlerts = &networkAlerter{stepContext: sc, open: map[haven.HostID]*networkAlert{}}
 	m.diskAlerts = &diskAlerter{stepContext: sc, open: map[haven.HostID]*diskAlert{}}
+	m.guestAlerts = newGuestAlerter(sc)
 	m.cuts = newCutter(sc, m.fencing, m.inventories)
 	m.locations = newVMLocator(sc, m.inventories)
 	m.claims = &claimTracker{stepContext: sc, inventories: m.inventories, locations: m.locations, seen: map[haven.VMID]seenClaim{}}
@@ -127,6 +129,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.alerts.watchFirmware(s)
 	m.networkAlerts.step(s)
 	m.diskAlerts.step(s)
+	m.guestAlerts.step(s)
 	m.prune(s)
 	return m.out
 }

@@ -108,6 +108,8 @@ type Notice struct {
 	Host     haven.HostID
 	VM       haven.VMID
 	Incident haven.IncidentID
+	// Urgent raises the severity of an alarm whose kind is usually a warning.
+	Urgent bool
 	// Hold is the reason of the hold that the notice is about, if any.
 	Hold string
 	// DedupKey distinguishes notices of the same kind, incident, host and VM, for example by verdict, hold reason or

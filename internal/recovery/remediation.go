@@ -78,7 +78,7 @@ func (rm *remediator) diagnose(s *ledger.State, vm *ledger.VM, info haven.VMInfo
 		return haven.Hold{Reason: haven.HoldPaused, Detail: why + ". " + plain.StateAdvice(info, vm.Owner).String()}
 	case haven.ClassRuns:
 		if slices.Contains(rm.in.Hosts[vm.Owner].HungGuests, vm.ID) {
-			return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its guest agent does not answer, and it has no disk or network activity"}
+			return haven.Hold{Reason: haven.HoldGuestHung, Detail: hungGuestDetail}
 		}
 	case haven.ClassMoving:
 		return rm.locations.interruptedHold(s, vm, info)

@@ -524,6 +524,25 @@ tests:
               description: The guests get I/O errors and may lose writes. "haven status" names the VMs and their disks.
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/monitoring.md#failing-disk-requests'
 
+  - name: a guest stays cut off across a move and a change of master, beside others that raise no alert
+    interval: 1m
+    input_series:
+      - {series: 'haven_vm_guest_status{job="haven",instance="kvm-01",vm="db",uuid="1",host="kvm-02",state="not-working",reason="cut-off"}', values: '1 1 stale'}
+      - {series: 'haven_vm_guest_status{job="haven",instance="kvm-02",vm="db",uuid="1",host="kvm-03",state="not-working",reason="cut-off"}', values: '_ _ 1x7 stale'}
+      - {series: 'haven_vm_guest_status{job="haven",instance="kvm-02",vm="quiet",uuid="2",host="kvm-03",state="unknown"}', values: '1x20'}
+      - {series: 'haven_vm_guest_status{job="haven",instance="kvm-02",vm="web",uuid="3",host="kvm-03",state="not-working",reason="storage-down"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: HavenVMNotWorking, exp_alerts: []}
+      - {eval_time: 12m, alertname: HavenVMNotWorking, exp_alerts: []}
+      - eval_time: 3m
+        alertname: HavenVMNotWorking
+        exp_alerts:
+          - exp_labels: {severity: critical, job: haven, vm: db, uuid: '1', reason: cut-off}
+            exp_annotations:
+              summary: 'VM db does not work: cut-off'
+              description: '"haven status" says what Haven sees, what it does about that, and the next step.'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/guest-status.md#faults'
+
   - name: a data disk fills
     interval: 1m
     input_series:

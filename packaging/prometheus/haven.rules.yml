@@ -151,6 +151,16 @@ groups:
           description: The guests get I/O errors and may lose writes. "haven status" names the VMs and their disks.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/monitoring.md#failing-disk-requests
 
+      # The reasons that are left out have alerts of their own. The host is left out, so that a move does not begin it again.
+      - alert: HavenVMNotWorking
+        expr: max without (instance, host, state) (haven_vm_guest_status{state="not-working",reason!~"network-down|storage-down|guest-hung"}) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: 'VM {{ $labels.vm }} does not work: {{ $labels.reason }}'
+          description: '"haven status" says what Haven sees, what it does about that, and the next step.'
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/guest-status.md#faults
+
       - alert: HavenDataDiskLow
         expr: haven_data_disk_low == 1 unless haven_data_disk_full == 1
         for: 1m

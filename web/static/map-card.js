@@ -3,7 +3,7 @@
 
 import { el, word } from "./dom.js";
 import { PATH_TONES, VM_TONES, hostState, isBroken, isDark, isQuiet, mapAddress, pathName, vmMatches, vmState, vmStates } from "./map-model.js";
-import { memory, plural } from "./words.js";
+import { faultOf, memory, plural } from "./words.js";
 
 /** @typedef {import("./map-model.js").MapHost} MapHost */
 /** @typedef {import("./map-model.js").MapVM} MapVM */
@@ -124,13 +124,13 @@ function tile(vm, host, drawing) {
   const stranded = Boolean(planned && !planned.to && !planned.recovered_by);
   const from = (vm.from !== host.host && vm.from) || "";
   const named = !drawing.dense || found || !isQuiet(vm) || from !== "" || stranded;
-  const fault = vm.storage_problem ? "storage fault" : vm.network_problem && "network down";
+  const fault = faultOf(vm);
   const note = stranded ? "would stay down" : fault && state === "running" ? fault : tileNote({ ...vm, state }, from);
   const obvious = !stranded && host.state !== "up" && (vm.state === "down" || vm.state === "unknown"); // The card says so for all its VMs.
   const classes = ["vm", "is-" + (stranded || fault ? "bad" : VM_TONES[state] || "none"), !named && "dot", vm.unprotected && "unprotected", found && "found", from && "moved"];
   return el("a", {
     class: classes.filter(Boolean).join(" "), href: "#/vms/" + encodeURIComponent(vm.vm), tabindex: "-1", "data-key": vm.vm, "data-state": vm.state, "aria-hidden": !named && "true",
-    title: [vm.name, state, memory(vm.memory_mib), vm.unprotected && "not protected", vm.manager && `managed by ${vm.manager}`, vm.why, vm.storage_problem, vm.network_problem].filter(Boolean).join(", "),
+    title: [vm.name, state, memory(vm.memory_mib), vm.unprotected && "not protected", vm.manager && `managed by ${vm.manager}`, vm.why, vm.storage_problem || vm.network_problem || vm.guest?.detail].filter(Boolean).join(", "),
   }, named && [el("span", { class: "vm-name" }, vm.name), note && [" ", el("small", { class: obvious && "unseen" }, note)]]);
 }
 

@@ -3,7 +3,7 @@
 
 import { isSilent } from "./contact.js";
 import { matches } from "./filter.js";
-import { plural } from "./words.js";
+import { faultOf, plural } from "./words.js";
 
 /**
  * @typedef {object} MapVM
@@ -16,6 +16,7 @@ import { plural } from "./words.js";
  * @property {boolean} [unprotected]
  * @property {string} [manager]
  * @property {string} [why] why it is not started
+ * @property {import("./words.js").Guest} [guest] set if its guest does not work
  * @property {string} [storage_problem] why it cannot use its disks
  * @property {string} [network_problem] why it is cut off from its network
  */
@@ -105,7 +106,7 @@ export const pathName = (path) => path.name || { network: "Network", bmc: "BMC",
 export const isDark = (host) => host.state === "down" || host.state === "off";
 
 /** @type {(vm: MapVM) => boolean} */
-export const isQuiet = (vm) => (vm.state === "running" && !vm.storage_problem && !vm.network_problem) || vm.state === "stopped";
+export const isQuiet = (vm) => (vm.state === "running" && !faultOf(vm)) || vm.state === "stopped";
 
 /**
  * @param {MapHost} host
@@ -115,7 +116,7 @@ export function urgency(host) {
   const vms = host.vms || [];
   if (vms.some((vm) => vm.state === "down")) return 4;
   if (isDark(host)) return 3;
-  if (host.state !== "up" || vms.some((vm) => vm.state === "paused" || vm.state === "unknown" || vm.storage_problem || vm.network_problem)) return 2;
+  if (host.state !== "up" || vms.some((vm) => vm.state === "paused" || vm.state === "unknown" || faultOf(vm))) return 2;
   return (host.paths || []).some(isBroken) ? 1 : 0;
 }
 

@@ -69,6 +69,7 @@ function tiles(s) {
   return el("dl", { class: "tiles", "data-key": "tiles" },
     tile("Hosts healthy", "hosts", ...count(s.hosts_up, s.hosts, "warn")),
     tile("Protected VMs running", "vms", ...count(s.vms_up, s.vms, "bad")),
+    !isOutdated() && s.vms_not_working > 0 && tile("VMs not working", "vms", s.vms_not_working, "bad"),
     tile("Open incidents", "incidents", ...(isOutdated() ? ["not known", "none"] : [s.incidents_open, s.incidents_open ? "busy" : "good"])),
     tile("Spare capacity", "capacity", c ? { yes: "enough", no: "not enough" }[c.survives] || "not known" : isOutdated() ? "not known" : "not checked", c ? { yes: "good", no: "bad" }[c.survives] || "none" : "none"),
     tile("Recovery", "readiness", ...(isSilent() ? ["not known", "none"] : [...recoveryState(s), button(s.armed ? "disarm" : "arm")])));

@@ -11,15 +11,33 @@ import { priorityRank, sourceText } from "./policy-labels.js";
 import { vmReadiness } from "./readiness.js";
 import { sentences, severityOf } from "./summary.js";
 import { list, table } from "./table.js";
-import { memory, when } from "./words.js";
+import { faultOf, memory, when } from "./words.js";
 
 // state is one word on how a VM stands: a protected one that has no host has no state.
 const state = (vm) => (vm.starting ? "ordered" : vm.protected && vm.phase !== "owned" ? vm.phase : vm.state);
 
-/** @param {{state: string, storage_problem?: string, network_problem?: string}} vm */
+/** @typedef {import("./words.js").Guest} Guest */
+
+/** @param {{state: string, guest?: Guest, storage_problem?: string, network_problem?: string}} vm */
 function health(vm) {
-  const fault = vm.storage_problem ? "storage fault" : vm.network_problem && "network down";
+  const fault = faultOf(vm);
   return fault && state(vm) === "running" ? word("running, " + fault, "bad") : stateWord(state(vm));
+}
+
+/**
+ * @param {{owner: string, guest?: Guest}} vm
+ * @returns {string} why its guest does not work, unless its storage, network or hold has a remark about that
+ */
+function guestRemark({ owner, guest }) {
+  if (guest?.state !== "not-working" || ["storage-down", "network-down", "guest-hung"].includes(guest.reason || "")) return "";
+  return `Not working: ${guest.detail}. ${guest.response}.` + (guest.fix ? ` To repair it, run on ${owner}: ${guest.fix}` : "");
+}
+
+/** @param {Guest} [guest] */
+function guestState(guest) {
+  if (!guest) return "";
+  if (guest.state === "unknown") return dim("unknown");
+  return guest.state === "working" ? word("working", "good") : word("not working", "bad");
 }
 
 function remarks(vm) {
@@ -29,6 +47,7 @@ function remarks(vm) {
     vm.protected && !vm.hold_text && vm.why,
     vm.storage_problem && `Not healthy: ${vm.storage_problem}. Fix: ${vm.storage_remedy}`,
     vm.network_problem && `Cut off: ${vm.network_problem}. ${vm.network_response}`,
+    guestRemark(vm),
     vm.adapted,
     vm.firmware_warning,
     vm.failback && `Failback: ${vm.failback}`,
@@ -40,8 +59,8 @@ function remarks(vm) {
   ].filter(Boolean);
 }
 
-/** @param {{hold?: object, failover?: string, firmware_warning?: string, storage_problem?: string, network_problem?: string}} vm */
-const troubled = (vm) => Boolean(vm.hold || vm.firmware_warning || vm.storage_problem || vm.network_problem) || vm.failover === "blocked";
+/** @param {{hold?: object, failover?: string, firmware_warning?: string, guest?: Guest, storage_problem?: string, network_problem?: string}} vm */
+const troubled = (vm) => Boolean(vm.hold || vm.firmware_warning || faultOf(vm)) || vm.failover === "blocked";
 
 const protection = (vm) => (vm.protected ? word("yes") : vm.recovered_by ? [word("yes"), " by " + vm.recovered_by] : [word("no", "none"), " ", el("span", { class: "dim long" }, vm.why || vm.not_protected)]);
 
@@ -57,6 +76,7 @@ function all() {
   return list("VMs, their hosts and states", value("/v1/vms"), (vm) => vm.vm + vm.owner, [
     { head: "VM", cell: (vm) => link("vms/" + vm.vm, vm.name), sort: (vm) => vm.name },
     { head: "State", cell: (vm) => health(vm), sort: (vm) => label(state(vm)) },
+    { head: "Guest", cell: (vm) => guestState(vm.guest), sort: (vm) => vm.guest?.state || "" },
     { head: "Host", cell: (vm) => vm.owner && link("hosts/" + vm.owner, vm.owner), sort: (vm) => vm.owner },
     { head: "Protected", cell: protection, sort: covered },
     { head: "Priority", cell: (vm) => vm.priority, sort: (vm) => priorityRank(vm.priority) },
@@ -64,7 +84,7 @@ function all() {
     { head: "Notes", cell: (vm) => el("div", { class: "remarks" }, remarks(vm).map((text) => el("div", { class: troubled(vm) ? "warn" : null }, text))), sort: (vm) => remarks(vm).join() },
   ], {
     address: true, noun: "VM", example: "name, host, state …", empty: "Haven knows no VMs yet. VMs that run on the cluster's hosts appear here.",
-    search: (vm) => [vm.name, vm.vm, vm.owner, state(vm), label(state(vm)), vm.priority, covered(vm), vm.domain, vm.hold && "held " + vm.hold.reason, vm.hold_text],
+    search: (vm) => [vm.name, vm.vm, vm.owner, state(vm), label(state(vm)), vm.priority, covered(vm), vm.domain, vm.hold && "held " + vm.hold.reason, vm.hold_text, faultOf(vm)],
   });
 }
 
@@ -86,6 +106,7 @@ function one(id) {
     remarks(vm).map((text) => el("p", { class: "note " + (troubled(vm) ? "warn" : ""), "data-key": text }, text)),
     (vm.problems || []).map((text) => el("p", { class: "note warn", "data-key": text }, "Policy problem: " + text)),
     facts(["UUID", vm.vm], ["Memory", memory(vm.memory_mib)], ["vCPUs", vm.vcpus],
+      ["Guest", vm.guest && [guestState(vm.guest), vm.guest.state !== "not-working" && vm.guest.detail && dim(": " + vm.guest.detail)]],
       ["Incident", vm.incident && link("incidents/" + vm.incident, "Show the incident")],
       ["Failover", vm.readiness ? vmReadiness(vm.readiness) : vm.failover], ["UEFI and TPM state replicated", vm.firmware_saved && when(vm.firmware_saved)],
       ["Tied to its host", (vm.obstacles || []).map((o) => o.why).join("; ")]),

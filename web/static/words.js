@@ -41,3 +41,24 @@ const TONES = {
 const toneOf = new Map(Object.entries(TONES).flatMap(([tone, words]) => words.split(" ").map((word) => [word, tone])));
 
 export const tone = (word) => toneOf.get(word) || "none";
+
+/**
+ * @typedef {object} Guest whether the guest of a VM works
+ * @property {string} state working, not-working or unknown
+ * @property {string} [reason]
+ * @property {string} [label] the reason in a few words
+ * @property {string} [detail]
+ * @property {string} [fix] a command for the VM's host
+ * @property {string} [response] what Haven does about it
+ */
+
+/**
+ * @param {{guest?: Guest, storage_problem?: string, network_problem?: string}} vm
+ * @returns {string} a few words for why a VM does not work, or nothing
+ */
+export function faultOf(vm) {
+  if (vm.guest?.state === "not-working") return vm.guest.label || "not working";
+  // A master of the former version sets only these.
+  if (vm.storage_problem) return "storage fault";
+  return vm.network_problem ? "network down" : "";
+}

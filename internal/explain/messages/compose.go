@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
 const (
@@ -91,6 +92,10 @@ func (c *Conversation) compose(now time.Time, r *reading, n news) Message {
 				At: c.nextTime(now, it.Subject), subject: it.Subject, state: it.state, title: it.Title,
 				severity: max(m.Event.Severity, m.Event.Resolves), conversation: m.Event.Conversation,
 			})
+		} else if it.Subject.Topic == client.TopicVMStops && !known { // The next crash continues this conversation.
+			m.Records = append(m.Records, Record{
+				At: c.nextTime(now, it.Subject), subject: it.Subject, over: true, severity: notify.Info, conversation: m.Event.Conversation,
+			})
 		}
 	}
 	for _, told := range ended {
@@ -156,7 +161,7 @@ func (c *Conversation) reportItems(r *reading, all []item) notify.Event {
 	if !known {
 		e.Severity = max(e.Severity, notify.Warning)
 	}
-	if t := lead.Subject.Topic; t == client.TopicVMStops || t == client.TopicVMDisks {
+	if t := lead.Subject.Topic; t == client.TopicVMStops || t == client.TopicVMDisks || t == client.TopicVMGuest {
 		e.VM = haven.VMID(lead.Subject.Name)
 	}
 	e.ID = notify.NewID(e.Kind, cmp.Or(lead.failure, string(lead.Incident)), version(lead.Subject, told.At, lead.state))
@@ -175,7 +180,7 @@ func (c *Conversation) reportItems(r *reading, all []item) notify.Event {
 		sentences = append(sentences, "Besides: "+strings.Join(titles, "; ")+".")
 	}
 	switch headline := r.st.Sentence; {
-	case lead.down, strings.HasPrefix(headline, lead.Title): // The headline also counts the VMs.
+	case lead.down && !r.headlineIsAboutOthers(lead.entry), strings.HasPrefix(headline, lead.Title): // The headline also counts the VMs.
 		e.Title = strings.TrimSuffix(headline, ".")
 	case !lead.live, r.st.VMsUp < r.st.VMs:
 		sentences = append(sentences, "Now: "+headline)
@@ -191,7 +196,8 @@ func (c *Conversation) reportItems(r *reading, all []item) notify.Event {
 func kindOf(it item, known bool) string {
 	own := rulesFor(it.Subject.Topic)
 	aboutHost := it.Of == "incident" || it.Subject.Topic == client.TopicHost
-	waitsForPerson := it.need == needsAction && (aboutHost || it.Subject.Topic == client.TopicHeldVMs)
+	vmsWait := it.Subject.Topic == client.TopicHeldVMs || it.Step == holds.StepRetry
+	waitsForPerson := it.need == needsAction && (aboutHost || vmsWait)
 	switch {
 	case waitsForPerson && (known || it.Of != "incident"):
 		return kindActionRequired
@@ -214,12 +220,12 @@ func version(subject client.Subject, lastTold time.Time, s state) string {
 
 // reportEnds returns the message that only says what is over. It is zero if none of that needs one.
 func reportEnds(r *reading, ended []Record) (e notify.Event) {
-	ended = slices.DeleteFunc(slices.Clone(ended), func(told Record) bool { return rulesFor(told.subject.Topic).ends == "" })
+	ended = slices.DeleteFunc(slices.Clone(ended), func(told Record) bool { return endKind(told) == "" })
 	if len(ended) == 0 {
 		return e
 	}
 	lead := ended[0]
-	e = notify.Event{Kind: rulesFor(lead.subject.Topic).ends, Severity: notify.Info, Title: "Resolved: " + lead.title}
+	e = notify.Event{Kind: endKind(lead), Severity: notify.Info, Title: "Resolved: " + lead.title}
 	var sentences, titles []string
 	if s, found := r.resolved(lead.subject); found {
 		sentences = append(sentences, s.Happened, s.Affected)
@@ -244,6 +250,11 @@ func reportEnds(r *reading, ended []Record) (e notify.Event) {
 func (c *Conversation) conversationOf(now time.Time, e notify.Event, all []item, ended []Record) string {
 	for _, it := range all {
 		if told, known := c.open(it.Subject); known {
+			return told.conversation
+		}
+	}
+	for _, it := range all {
+		if told := c.told[it.Subject]; told.conversation != "" && now.Sub(told.At) < continuesWithin {
 			return told.conversation
 		}
 	}

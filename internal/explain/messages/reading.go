@@ -3,6 +3,7 @@ package messages
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -94,6 +95,17 @@ func (r *reading) add(e entry) *entry {
 	}
 	r.entries, r.subjects[e.Subject] = append(r.entries, e), true
 	return &r.entries[len(r.entries)-1]
+}
+
+// headlineIsAboutOthers reports whether the headline begins with another alarm than that of some VMs.
+func (r *reading) headlineIsAboutOthers(e entry) bool {
+	if e.Of != "vm" || e.Incident != "" {
+		return false
+	}
+	return slices.ContainsFunc(r.entries, func(other entry) bool {
+		elsewhere := other.Host != "" && other.Host != e.Host
+		return other.Subject != e.Subject && elsewhere && strings.HasPrefix(r.st.Sentence, other.Title)
+	})
 }
 
 // isOver reports whether the status shows that a subject has ended.

@@ -64,6 +64,7 @@ const (
 	kindActionRequired = "action-required"
 	kindHoldOver       = "hold-over"
 	kindNetworkBack    = "host-network-back"
+	kindGuestWorks     = "vm-not-working-over"
 )
 
 func rulesFor(topic client.Topic) rules {
@@ -81,6 +82,7 @@ func rulesFor(topic client.Topic) rules {
 		client.TopicPlanned:     {begins: notify.KindRollPaused, ends: kindHoldOver},
 		client.TopicVMStops:     {begins: "vm-ended"}, // Its messages already say that the VM runs again.
 		client.TopicVMDisks:     {begins: "vm-disk-errors", ends: "vm-disk-errors-over", endsAfter: 5 * time.Minute},
+		client.TopicVMGuest:     {begins: "vm-not-working", ends: kindGuestWorks, endsAfter: 5 * time.Minute},
 		client.TopicVMNetwork:   {begins: "vm-network-lost", ends: kindNetworkBack},
 		client.TopicReadiness:   risk(notify.KindNotReady, notify.KindReady),
 		client.TopicFenceDevice: risk(notify.KindDeviceBad, notify.KindDeviceGood),
@@ -90,6 +92,15 @@ func rulesFor(topic client.Topic) rules {
 		client.TopicIsolated:    {begins: notify.KindIsolated, ends: notify.KindRejoined, beginsAfter: incidentLasts},
 		client.TopicCutOff:      {begins: notify.KindCutOff, ends: notify.KindRejoined, beginsAfter: incidentLasts},
 	}[topic], rules{begins: "vm-held", ends: kindHoldOver})
+}
+
+// endKind returns the kind of the message that says that a subject is over, or "" if none is needed.
+func endKind(told Record) string {
+	inCrashLoop := told.subject.Topic == client.TopicVMStops && told.need == needsAction
+	if inCrashLoop {
+		return kindGuestWorks
+	}
+	return rulesFor(told.subject.Topic).ends
 }
 
 // firstDelay returns how long an entry that people do not know of must last. othersDown is set if they know of VMs that are down.

@@ -21,7 +21,7 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 	}
 	all := f.withOutageMerged(f.ofHosts(incidents, hosts), incidents)
 	for _, h := range st.Held {
-		if h.Of == "vm" && len(h.VMs) > 0 && !f.holdIsExplained(incidents, h.Hold.Reason) && !f.waitForMounts(h) {
+		if h.Of == "vm" && len(h.VMs) > 0 && !f.holdIsExplained(incidents, h.Hold.Reason) && !f.waitForMounts(h) && !f.followsFromCrashLoops(h) {
 			all = append(all, f.ofHeldVMs(h))
 		}
 	}
@@ -31,13 +31,23 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 	})
 	st.Summaries = all
 	all = append(all, ofReadiness(st)...)
+	for _, v := range f.FailingGuests {
+		if s, ok := f.ofGuest(v); ok {
+			all = append(all, s)
+		}
+	}
 	for _, v := range f.TroubledVMs {
-		if s, ok := f.ofTrouble(v); ok {
+		if s, ok := f.ofTrouble(v); ok && !slices.ContainsFunc(all, func(loop client.Summary) bool { return isAboutStops(loop, s) }) {
 			all = append(all, s)
 		}
 	}
 	slices.SortStableFunc(all, func(a, b client.Summary) int { return f.urgency(b) - f.urgency(a) })
 	return all
+}
+
+// isAboutStops reports whether two summaries are about the crashes of the same VM.
+func isAboutStops(a, b client.Summary) bool {
+	return b.Subject.Topic == client.TopicVMStops && a.Subject == b.Subject
 }
 
 // lacksAddress reports whether a host has lost its address. Its incident closes, but it has not recovered.
@@ -88,6 +98,9 @@ func (f Facts) ofHosts(incidents []client.Incident, hosts []haven.HostID) (all [
 		}
 	}
 	for _, a := range f.Actions {
+		if f.inCrashLoop(func(v client.VM) bool { return isGivenUp(a, v) }) {
+			continue
+		}
 		if !slices.ContainsFunc(all, func(s client.Summary) bool { return f.includesAdviceFor(s, a) }) {
 			all, listed[a.Host] = append(all, f.ofAction(a)), true
 		}

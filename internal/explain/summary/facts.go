@@ -27,6 +27,8 @@ type Facts struct {
 	Names   plain.Names
 	// TroubledVMs are the VMs that have failing disks, crashed recently or were left saved. Only OfCluster needs them.
 	TroubledVMs []client.VM
+	// FailingGuests are the VMs whose guests do not work. Only the status needs them.
+	FailingGuests []client.VM
 	// Host returns a host's view, or the zero value.
 	Host func(haven.HostID) client.Host
 	// VMs returns the names of the VMs that were last known to run on a host.

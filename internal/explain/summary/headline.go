@@ -119,6 +119,8 @@ func (f Facts) whyNotRunning(vm ProtectedVM) string {
 	switch u, unmounted := f.mountThatKeepsDown(vm.Name); {
 	case unmounted:
 		return u.title()
+	case f.keepsCrashing(vm.Name) && (vm.Hold == "" || vm.Hold == haven.HoldNeedsOperator):
+		return vm.Name + " keeps crashing"
 	case vm.Hold != "":
 		return strings.Replace(plain.VMHoldTitle(vm.Hold), "the VM", vm.Name, 1)
 	case vm.Condition == Starting:

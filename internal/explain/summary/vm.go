@@ -47,7 +47,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 			}
 		}
 	}
-	if t, ok := f.ofTrouble(v); ok && (a.severity == client.SeverityOK || (v.StorageProblem+v.NetworkProblem != "" && v.Hold.Reason == "" && v.Incident == "")) {
+	if t, ok := f.ofTrouble(v); ok && (a.severity == client.SeverityOK || faultComesFirst(v)) {
 		s, a = t, adviceOf(t)
 	} else if v.Crashes != nil {
 		s.Happened += fmt.Sprintf(" %s %s.", v.Name, f.CrashClause(*v.Crashes))
@@ -80,6 +80,13 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 		a = restoreMaster()
 	}
 	return a.applyTo(s)
+}
+
+// faultComesFirst reports whether a VM does not work, and neither an incident nor a hold says more about that.
+func faultComesFirst(v client.VM) bool {
+	fails := v.Guest.Fails() || v.StorageProblem != "" || v.NetworkProblem != ""
+	heldForCrashes := v.Hold.Reason == haven.HoldCrashes || (v.Hold.Reason == haven.HoldNeedsOperator && v.Phase == "freed")
+	return fails && v.Incident == "" && (v.Hold.Reason == "" || heldForCrashes)
 }
 
 // forIdleVM says how to get a paused or stopped VM running, if neither Haven nor a cloud manager will do that.

@@ -32,7 +32,7 @@ func (f Facts) ofCrashes(v client.VM) client.Summary {
 		Happened: v.Name + " " + f.CrashClause(*v.Crashes) + ".", Affected: fmt.Sprintf("%s is running again on %s.", v.Name, v.Owner),
 	}
 	return advise(client.SeverityWarning, "Look for the cause in the kernel log of %s, and there in QEMU's log:", v.Crashes.Host).
-		withCommand("tail -n 50 %s", plain.ShellQuote("/var/log/libvirt/qemu/"+v.Name+".log")).applyTo(s)
+		withCommand("tail -n 50 %s", qemuLog(v.Name)).applyTo(s)
 }
 
 // OfRestart summarises an outage of one VM, whose host did not fail, once it is over. how is a predicate that says how the VM stopped.
@@ -66,14 +66,17 @@ func ofStorageProblem(v client.VM) client.Summary {
 	})
 }
 
-// ofTrouble summarises a VM that cannot use its disks or its network, was left saved, or runs after more than one crash.
+// ofTrouble summarises a VM that does not work, was left saved, or runs after more than one crash.
 func (f Facts) ofTrouble(v client.VM) (client.Summary, bool) {
+	guest, guestFails := f.ofGuest(v)
 	switch {
 	case f.Stale:
 	case v.StorageProblem != "":
 		return ofStorageProblem(v), true
 	case v.NetworkProblem != "":
 		return ofNetworkProblem(v), true
+	case guestFails:
+		return guest, true
 	case v.LeftSaved != nil:
 		return f.OfLeftSaved(v), true
 	case runsAfterCrashes(v) && v.Crashes.Count > 1:

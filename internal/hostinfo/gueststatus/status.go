@@ -42,6 +42,11 @@ const (
 	GuestHung   Reason = "guest-hung"   // it fails the guest health check of its policy
 )
 
+// SeenByHost reports whether a reason is one that a host observes. A newer host may know further ones.
+func (r Reason) SeenByHost() bool {
+	return r != "" && r != Crashes && r != NetworkDown && r != StorageDown && r != GuestHung
+}
+
 // Status is the one value that says whether a guest works. The zero value is unknown.
 type Status struct {
 	State State `json:"state,omitempty"`

@@ -321,9 +321,13 @@ func advisedBy(st client.Status) (lines []string) {
 	return lines
 }
 
-// warnedOff reports whether a start is advised only for a VM that runs nowhere, and the VM does run.
+// warnedOff reports whether a start is advised only for a VM that runs nowhere, and the VM does run. It also keeps the
+// operator from shutting down a VM that keeps crashing, because the other checks expect it to run.
 func (k *statusCheck) warnedOff(st client.Status, line string) bool {
 	return slices.ContainsFunc(st.Summaries, func(s client.Summary) bool {
+		if s.Command == line && strings.Contains(s.Next, "To keep it off") {
+			return true
+		}
 		return s.Command == line && strings.Contains(s.Next, "If it runs nowhere") &&
 			len(k.World.RunsOn(sim.VMID(number(vmNumber.FindStringSubmatch(line)[1])))) > 0
 	})

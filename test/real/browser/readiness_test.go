@@ -28,7 +28,7 @@ func (s *suite) oneAnswer(t *testing.T) {
 	s.whole(t)
 }
 
-// notGreen shows a device that answers but is not trusted, and a VM that runs but cannot write.
+// notGreen shows a device that answers but is not trusted, and VMs that run but do not work.
 func (s *suite) notGreen(t *testing.T) {
 	const problem = "the storage at /mnt/fast is read-only"
 	m := healthyMap(1, 3, 1)
@@ -39,6 +39,14 @@ func (s *suite) notGreen(t *testing.T) {
 	api.set("/v1/vms", []client.VM{{VM: "1", Name: "db", Owner: "kvm-001", State: haven.VMRunning, StorageProblem: problem, StorageFix: "allow writes"}})
 	p.view("#/vms", "VMs")
 	p.until("so does the list", says("#view .word.bad", "storage fault")+" && "+says("#view", problem))
+
+	cutOff := &client.GuestStatus{State: client.GuestNotWorking, Reason: "cut-off", Label: "cut off", Detail: "no IPv4 arrives", Response: "Haven does not move it"}
+	api.set("/v1/vms", []client.VM{
+		{VM: "1", Name: "db", Owner: "kvm-001", State: haven.VMRunning, Guest: cutOff},
+		{VM: "2", Name: "web", Owner: "kvm-001", State: haven.VMRunning, Guest: &client.GuestStatus{State: client.GuestUnknown}},
+	})
+	p.until("the list marks a guest that is cut off", says("#view .word.bad", "running, cut off")+" && "+says("#view", "no IPv4 arrives"))
+	p.until("and not one that is unknown", says(`[data-label="Guest"] .dim`, "unknown"))
 
 	devices := []client.DeviceStatus{{Device: "bmc", Tested: time.Now(), Why: "its GUID has changed"}}
 	api.set("/v1/hosts", []client.Host{{Host: "kvm-001", Registered: true, Verdict: haven.VerdictHealthy, Devices: devices}})

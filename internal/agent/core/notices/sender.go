@@ -90,7 +90,7 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	return k.Complete(e)
 }
 
-// needsOperator reports whether a notice is about a hold that may never end without an operator.
+// needsOperator reports whether a notice is about a hold or a fault that may never end without an operator.
 func needsOperator(n recovery.Notice) bool {
 	switch n.Kind {
 	case "held":
@@ -101,6 +101,6 @@ func needsOperator(n recovery.Notice) bool {
 	case "vm-held":
 		return n.Hold == haven.HoldNeedsOperator
 	default:
-		return false
+		return n.Urgent
 	}
 }

@@ -178,6 +178,9 @@ func mapVM(vm *client.VM, on *client.MapHost, f mapFacts) client.MapVM {
 		Unprotected: !failover.MeantToRestart(vm), Manager: vm.Manager, Hold: vm.Hold.Reason, StorageProblem: vm.StorageProblem,
 		NetworkProblem: vm.NetworkProblem,
 	}
+	if vm.Guest.Fails() {
+		t.Guest = vm.Guest
+	}
 	if t.Hold != "" {
 		t.Why = plain.Sentence(plain.VMHoldTitle(t.Hold))
 	}

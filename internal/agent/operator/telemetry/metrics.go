@@ -33,6 +33,7 @@ func (mt *Metrics) Register(m *prom.Metrics) {
 	mt.measureReadiness(m)
 	mt.measureGuestNetworks(m)
 	mt.measureDiskFaults(m)
+	mt.measureGuests(m)
 }
 
 // measureSelf registers the metrics about this agent.

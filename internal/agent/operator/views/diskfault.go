@@ -11,11 +11,11 @@ import (
 
 // FailingVMs returns the VMs whose disk requests keep failing. Only the master knows of any.
 func (vw *Views) FailingVMs(s *ledger.State) []recovery.FailingVM {
-	term := vw.d.Master.CurrentTerm()
-	if term == nil || term.LastInput() == nil {
+	in := vw.guestInput()
+	if in == nil {
 		return nil
 	}
-	return recovery.FailingVMs(s, term.LastInput())
+	return recovery.FailingVMs(s, in)
 }
 
 // addDiskFaults sets StorageProblem for the VMs whose disk requests fail. It does not overwrite a problem

@@ -24,8 +24,8 @@ func (vw *Views) guestNetworks(host haven.HostID) (all []client.GuestNetwork) {
 // addNetworkProblem adds to a VM's view whether one of its networks is down on its host, and how Haven
 // responds.
 func (vw *Views) addNetworkProblem(v *client.VM, s *ledger.State, vm *ledger.VM, cfg *recovery.Config) {
-	if m := vw.d.Master.CurrentTerm(); m != nil && m.LastInput() != nil {
-		v.NetworkProblem, v.NetworkResponse = recovery.NetworkStatus(s, vm, m.LastInput(), cfg)
+	if in := vw.guestInput(); in != nil {
+		v.NetworkProblem, v.NetworkResponse = recovery.NetworkStatus(s, vm, in, cfg)
 	}
 	if m := vm.Migration; m != nil && m.Request.Cause == ledger.MoveNetwork && m.Result == ledger.MoveWaits && v.NetworkProblem == "" {
 		v.Migration = nil // The network is back, so the migration is no longer needed.

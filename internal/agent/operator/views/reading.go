@@ -199,9 +199,11 @@ func (r *viewBuilder) summarise(st *client.Status) {
 	slices.SortFunc(incidents, newestFirst)
 	failing := r.vw.FailingVMs(r.s)
 	r.facts.TroubledVMs = append(failingViews(failing), r.troubledVMs()...)
+	r.facts.FailingGuests = failingGuestViews(r.s, r.vw.guestInput(), new(r.vw.d.Master.RecoveryConfig()), r.facts.Now)
 	st.Summaries = r.facts.OfCluster(*st, incidents, slices.DeleteFunc(r.hostIDs(), r.untroubled))
 	st.Sentence, st.Healthy = r.facts.Headline(*st), summary.Healthy(*st)
 	addProblem(st, diskFaultSentence(failing))
+	addFailingGuests(st, r.facts)
 }
 
 // untroubled reports whether there is nothing to say about a host.

@@ -63,6 +63,7 @@ func (vw *Views) VMs() []client.VM {
 		}
 		out = vw.d.Platform.DescribeVMs(s, append(out, vw.unprotectedVMs(s)...))
 		addDiskFaults(out, vw.FailingVMs(s))
+		addGuests(out, s, vw.guestInput(), &cfg)
 		for i := range out {
 			out[i].HoldText, out[i].Starting, out[i].Stale = holdText(s, out[i].Hold), !stale && vw.isStarting(s, &out[i]), stale
 		}
