@@ -187,7 +187,7 @@ func timerTexts(timers []client.Timer, verbose bool) (texts []string) {
 		texts = append(texts, t.Text)
 	}
 	if merge {
-		texts = append(texts, "Haven keeps trying to start the VMs that did not start.")
+		texts = append(texts, "Haven keeps trying to start the VMs that are down.")
 	}
 	return texts
 }

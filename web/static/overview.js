@@ -25,7 +25,7 @@ const selectedHost = (query) => value(MAP)?.hosts.find((host) => host.host === q
 function timerTexts(timers) {
   const others = timers.filter((timer) => timer.kind !== "start-retry");
   if (timers.length - others.length < 2) return timers.map((timer) => timer.text);
-  return [...others.map((timer) => timer.text), "Haven keeps trying to start the VMs that did not start."];
+  return [...others.map((timer) => timer.text), "Haven keeps trying to start the VMs that are down."];
 }
 
 export const overview = {
