@@ -97,6 +97,7 @@ func (c Cause) NeverStopsRoll() bool {
 		CauseRootNotSquashed,
 		CauseHeartbeatFull,
 		CausePowerLoss,
+		CauseHungShutdown,
 		CauseStartGuard,
 		CausePlatformCapacity,
 		CauseStorageServer,
@@ -198,4 +199,5 @@ const (
 	CauseLockRelease     Cause = "lock-release"
 	CauseNoLease         Cause = "no-storage-lease"
 	CausePowerLoss       Cause = "power-loss-needs-operator"
+	CauseHungShutdown    Cause = "hung-shutdown-needs-operator"
 )

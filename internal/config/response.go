@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -72,6 +73,24 @@ func defaultResponse() (r Response) {
 	return r
 }
 
+// HungShutdownUndecided reports whether a host that hangs in its shutdown would need an operator only because nobody
+// has set response.shutdown.fence. An operator accepts that wait by setting the key to false, by letting VMs wait for
+// their host without a limit, or by accepting the same wait after a pulled plug.
+func (c *Config) HungShutdownUndecided() bool {
+	shutdown := c.Response.Shutdown
+	if shutdown.Fence || shutdown.RestartAfter == 0 || c.Fencing.PulledPlug == PlugOperator || c.src == nil {
+		return false
+	}
+	_, declined := c.src.positions["response.shutdown.fence"]
+	return !declined && slices.ContainsFunc(c.Hypervisors(), c.CanFence)
+}
+
+// CanFence reports whether a host has a fence device, and fencing.action lets Haven use it.
+func (c *Config) CanFence(id haven.HostID) bool {
+	f := c.Hosts[id].Fencing
+	return (f.Action == haven.ActionOff || f.Action == haven.ActionReboot) && len(f.Levels)+len(f.Storage) > 0
+}
+
 func isolationAction(dst *IsolationAction, doc string) field {
 	return enum("action", dst, []IsolationAction{IsolationLeave, IsolationShutdown, IsolationPowerOff}, nil, doc)
 }
@@ -93,7 +112,7 @@ func (r *Response) keys() []field {
 			shutdownAction("action", &r.Shutdown.Action, "freeze: the VMs go down with the host and start there when it is back. failover: the VMs are shut down and started elsewhere. migrate: the VMs are live-migrated, and those that cannot be are failed over. The host's shutdown waits for this."),
 			duration("timeout", &r.Shutdown.Timeout, 10*time.Second, time.Hour, "How long the host's shutdown waits for VMs to leave. A guest that is still running after half of this time is destroyed."),
 			duration("restart_after", &r.Shutdown.RestartAfter, 0, 7*24*time.Hour, "How long VMs that went down with their host wait for its return before they start on other hosts. The last heartbeat of the host's helper must list no VM, or its BMC must have confirmed it off, unless fence is set. 0s means that they wait until the host returns or an operator confirms that it is off."),
-			boolean("fence", &r.Shutdown.Fence, "Whether a host that is neither back nor confirmed off after restart_after is fenced, as when it hangs while shutting down. A host that has stopped its guests, whose helper runs, or whose VMs are seen to write, is left alone. haven init sets true."),
+			boolean("fence", &r.Shutdown.Fence, "Whether a host that is neither back nor confirmed off after restart_after is fenced, as when it hangs while shutting down. A host that has stopped its guests, whose helper runs, or whose VMs are seen to write, is left alone. haven init sets true. While it is not set, 'haven status --check' fails, unless fencing.pulled_plug is operator. Set false to accept that the VMs of such a host wait for you."),
 		}),
 		section("guest_hung", "Detection of hung guests. It applies only to VMs whose heartbeat policy is reset or restart.", []field{
 			duration("silence", &r.GuestHung.Silence, 10*time.Second, time.Hour, "How long a guest agent that answered before must be silent. In addition, the VM must have run without disk or network activity for twice as long."),

@@ -69,3 +69,32 @@ func TestVMsOfAShutDownHostRestartByDefault(t *testing.T) {
 		}
 	}
 }
+
+func TestHungShutdownNeedsADecision(t *testing.T) {
+	for _, tt := range []struct {
+		key, value string
+		undecided  bool
+	}{
+		{"response.shutdown.action", "migrate", true},
+		{"response.shutdown.fence", "true", false},
+		{"response.shutdown.fence", "false", false},
+		{"response.shutdown.restart_after", "0s", false},
+		{"fencing.pulled_plug", "operator", false},
+		{"fencing.action", "none", false},
+	} {
+		c := build(t, small, set(t, load(t, small).Settings(), tt.key, tt.value))
+		if got := c.HungShutdownUndecided(); got != tt.undecided {
+			t.Errorf("%s=%s: undecided is %t", tt.key, tt.value, got)
+		}
+	}
+	unset, declined := load(t, small), load(t, small+"response: {shutdown: {fence: false}}\n")
+	if !unset.HungShutdownUndecided() || declined.HungShutdownUndecided() {
+		t.Error("a file does not tell false from unset")
+	}
+	if build(t, small, declined.Settings()).HungShutdownUndecided() {
+		t.Error("the decision is lost when the file's settings are adopted")
+	}
+	if unset.Fingerprint() != declined.Fingerprint() {
+		t.Error("false changes the fingerprint")
+	}
+}

@@ -455,7 +455,7 @@ func (c *cluster) settle(level int) {
 }
 
 // isWell reports whether the check passes, as it must throughout an upgrade. Afterwards it must fail, and only because
-// these hosts have no proof for a pulled plug and no hook.
+// these hosts have no proof for a pulled plug, no hook and no setting for a hung shutdown.
 func isWell(st client.Status, level int) bool {
 	if level < ledger.PulledPlugLevel {
 		return st.Healthy
@@ -464,7 +464,8 @@ func isWell(st client.Status, level int) bool {
 		return false
 	}
 	otherProblem := slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
-		return p.Level != client.LevelWarning && p.Cause != client.CausePowerLoss && p.Cause != client.CauseStartGuard
+		expected := []client.Cause{client.CausePowerLoss, client.CauseStartGuard, client.CauseHungShutdown}
+		return p.Level != client.LevelWarning && !slices.Contains(expected, p.Cause)
 	})
 	st.Readiness = nil
 	return !otherProblem && summary.Healthy(st)

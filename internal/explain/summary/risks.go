@@ -32,6 +32,8 @@ func ofProblem(p client.ReadinessProblem, happened string) client.Summary {
 		s.Title, s.Affected = "The start guard does not work", "No VM is down because of this, but a start by hand there could run a VM twice."
 	case p.Cause == client.CausePowerLoss:
 		s.Title, s.Affected = "A pulled plug would need an operator", "No VM is down because of this, but VMs may stay down if a host loses all power."
+	case p.Cause == client.CauseHungShutdown:
+		s.Title, s.Affected = "A hung shutdown would need an operator", "No VM is down because of this, but VMs may stay down if a host hangs in its shutdown."
 	case p.Level != client.LevelBlocking:
 		s.Title, s.Affected = "Failover is at risk", "No VM is down because of this."
 	}

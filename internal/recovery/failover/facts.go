@@ -33,6 +33,9 @@ type Facts struct {
 	Upgrading bool
 	// PlugAccepted is set if fencing.pulled_plug is operator.
 	PlugAccepted bool
+	// HungShutdownUndecided is set if the operator has neither allowed the fencing of a host that hangs in its
+	// shutdown, nor accepted that its VMs wait.
+	HungShutdownUndecided bool
 	// SettingsInFiles is set if the settings are in each host's haven.yaml, where no command changes them.
 	SettingsInFiles bool
 	// Stores is how many heartbeat stores are configured.

@@ -110,7 +110,7 @@ func Assess(f Facts) client.Readiness {
 			}
 		}
 	}
-	all = oneProblemPerCause(f, append(all, effects...))
+	all = oneProblemPerCause(f, slices.Concat(all, effects, hungShutdownFindings(f)))
 	if len(r.Hosts) == 0 {
 		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "no hypervisor is in service yet"})
 	}

@@ -177,6 +177,10 @@ func readinessAdvice() []adviceCase {
 			name: "path lost", shows: []any{client.CausePathLost}, setUp: func(s *sim.Scenario) { s.SparePaths = 1 },
 			fault: func(d *desk) { d.BreakPath(sim.PathFault{From: d.h}) }, repair: repairAll,
 		},
+		{
+			name: "hung shutdown undecided", shows: []any{client.CauseHungShutdown},
+			fault: func(d *desk) { d.Adopt(); d.expect("haven config unset fencing.pulled_plug", 0) }, run: "haven config set response.shutdown.fence=true",
+		},
 		{name: "store drops out", shows: []any{client.CauseUnreliable}, fault: dropOut},
 		{
 			name: "hook is missing", shows: []any{client.CauseStartGuard}, setUp: func(s *sim.Scenario) { s.Guard = true },

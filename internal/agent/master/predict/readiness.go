@@ -127,6 +127,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 		Starting: slices.ContainsFunc(in.SafetyLimits, func(h haven.Hold) bool { return h.Reason == haven.HoldGrace }),
 	}
 	f.PlugAccepted = cfg.Fencing.PulledPlug == config.PlugOperator
+	f.HungShutdownUndecided = cfg.HungShutdownUndecided()
 	pl.predict(m, func(s *ledger.State, p *recovery.Predictor) {
 		for _, id := range pl.d.Hosts.All() {
 			h := failover.Predicted(p, id)

@@ -29,9 +29,7 @@ func (lp *Loop) markOverdue(in *detector.Input, s *ledger.State, now time.Time) 
 
 // FencesAfterShutdown reports whether a host is fenced if it does not return from a shutdown.
 func FencesAfterShutdown(cfg *config.Config, id haven.HostID) bool {
-	f := cfg.Hosts[id].Fencing
-	return cfg.Response.Shutdown.Fence && (f.Action == haven.ActionOff || f.Action == haven.ActionReboot) &&
-		len(f.Levels)+len(f.Storage) > 0
+	return cfg.Response.Shutdown.Fence && cfg.CanFence(id)
 }
 
 // addTimers adds to a result the timers that delay a verdict or a proof.
