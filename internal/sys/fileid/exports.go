@@ -33,10 +33,11 @@ type Export struct {
 func (ms Mounts) Exports(root fs.FS) []Export {
 	files := configFiles{mounts: ms, root: root}
 	all := kernelExports(files.read(kernelTable))
-	dirs := slices.Concat(
-		ganeshaDirs(files.readWithIncludes(ganeshaIncludes, ganeshaConfig)),
-		sambaDirs(files.readWithIncludes(sambaIncludes, sambaConfig, sambaUserShares)),
-	)
+	samba := files.readWithIncludes(sambaIncludes, sambaConfig, sambaUserShares)
+	if sambaUsesRegistry.MatchString(samba) {
+		samba += registryShares(files.read(sambaRegistry))
+	}
+	dirs := slices.Concat(ganeshaDirs(files.readWithIncludes(ganeshaIncludes, ganeshaConfig)), sambaDirs(samba))
 	for _, dir := range dirs {
 		if path.IsAbs(dir) {
 			resolved, _ := ms.resolve(dir)
