@@ -37,7 +37,9 @@ type bucket struct {
 func (w *Writer) buckets() (all []bucket) {
 	local := !Shared(w.Disk.ID)
 	indexed := append(keys(w.Disk.ID), w.Disk.Name)
-	indexed = append(indexed, partKeys(fileid.EnclosingKeys(w.Disk.ID))...)
+	if fileid.IsDevice(w.Disk.ID) {
+		indexed = slices.Concat(fileid.KeysAsEnclosing(w.Disk.ID), []string{w.Disk.Name}, partKeys(fileid.EnclosingKeys(w.Disk.ID)))
+	}
 	for _, key := range indexed {
 		if all = append(all, bucket{key: key, local: local}); local {
 			all = append(all, bucket{key, true, w.Host})
@@ -112,7 +114,7 @@ func (x *Index[S]) Conflicts(w *Writer) []*Writer {
 	if !fileid.IsDevice(w.Disk.ID) {
 		return found
 	}
-	overlapping := append(fileid.EnclosingKeys(w.Disk.ID), partKeys(keys(w.Disk.ID))...)
+	overlapping := append(fileid.EnclosingKeys(w.Disk.ID), partKeys(fileid.KeysAsEnclosing(w.Disk.ID))...)
 	return append(found, x.find(w, overlapping, func(*Writer) bool { return true })...)
 }
 

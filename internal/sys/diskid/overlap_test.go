@@ -2,10 +2,12 @@ package diskid
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
 func TestWholeDiskConflictsWithItsParts(t *testing.T) {
@@ -17,6 +19,16 @@ func TestWholeDiskConflictsWithItsParts(t *testing.T) {
 func TestPartitionConflictsOnlyWithTheVolumesInIt(t *testing.T) {
 	disks := map[haven.VMID]string{"part1": "b1:p1:x", "part2": "b1:p2:x", "lv1": "b1:v:x,p1@x", "lv2": "b1:w:x,p1@x", "other": "b1:p1:y"}
 	wantConflicts(t, disks, map[haven.VMID][]haven.VMID{"part1": {"lv1", "lv2"}, "part2": nil, "lv1": {"part1"}, "lv2": {"part1"}, "other": nil})
+}
+
+func TestArrayConflictsWithTheVolumesInIt(t *testing.T) {
+	volumeIn := func(array string) string {
+		keys := fileid.KeysAsEnclosing(array)
+		return "b1:v:x," + strings.Replace(keys[len(keys)-1], ":", "@", 1)
+	}
+	const array, otherArray = "b1:md:x,p1@x", "b1:md:x,p2@x"
+	wantConflicts(t, map[haven.VMID]string{"array": array, "lv": volumeIn(array)}, map[haven.VMID][]haven.VMID{"array": {"lv"}, "lv": {"array"}})
+	wantConflicts(t, map[haven.VMID]string{"array": otherArray, "lv": volumeIn(array)}, map[haven.VMID][]haven.VMID{"array": nil, "lv": nil})
 }
 
 // wantConflicts indexes one disk for each VM, each on another host.

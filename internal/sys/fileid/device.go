@@ -15,7 +15,7 @@ import (
 const (
 	deviceFormat = "b1"
 	maxDisks     = 4  // the most disks in an identity; two identities need only one in common to match
-	maxWithin    = 8  // the most enclosing volumes in an identity
+	maxWithin    = 16 // the most enclosing volumes in an identity
 	maxLayers    = 16 // of stacked devices
 	// arrayVolume is the volume of every md array. The members name the array; older kernels do not show its UUID.
 	arrayVolume = "md"
@@ -62,13 +62,22 @@ func (d device) asEnclosing() (entries []string) {
 	switch {
 	case d.volume == "": // The field disks has the whole disks.
 		return nil
-	case strings.HasPrefix(d.volume, arrayVolume): // Arrays on different partitions of the same disks look alike.
-		return nil
+	case strings.HasPrefix(d.volume, arrayVolume) && len(d.within) > 0: // Arrays on other partitions have the same volume.
+		return qualified(digest(d.volume), firstSorted(d.within, maxDisks))
 	case lvmLayer.MatchString(d.volume): // No VM uses one, and a snapshot must not change its origin's identity.
 		return nil
 	}
 	for _, disk := range d.disks {
 		entries = append(entries, digest(d.volume)+"@"+disk)
+	}
+	return entries
+}
+
+// qualified returns entries that name a volume, given as a digest, together with each device that encloses it.
+func qualified(volume string, within []string) (entries []string) {
+	for _, entry := range within {
+		enclosing, disk, _ := strings.Cut(entry, "@")
+		entries = append(entries, digest(volume+" in "+enclosing)+"@"+disk)
 	}
 	return entries
 }
@@ -95,6 +104,7 @@ func (sys sysfs) device(link string, depth int) (device, error) {
 	name := filepath.Base(dir)
 	if n := attribute(dir, "partition"); n != "" {
 		d, err := sys.device(filepath.Dir(dir), depth+1)
+		d.within = append(d.within, d.asEnclosing()...)
 		d.volume += "/part" + n
 		return d, err
 	}

@@ -22,7 +22,7 @@ func SameOnHost(a, b string) bool {
 	return (ok && a == b && f.birth+f.generation != "") || Same(a, b)
 }
 
-// EnclosingKeys returns the [Keys] of what a block device is a part of: the whole disks, and the partitions and volumes
+// EnclosingKeys returns the keys of what a block device is a part of: the whole disks, and the partitions and volumes
 // in between. A file and a whole disk have none.
 func EnclosingKeys(id string) (keys []string) {
 	d, ok := parseDevice(id)
@@ -37,6 +37,17 @@ func EnclosingKeys(id string) (keys []string) {
 		keys = append(keys, whole+":"+disk)
 	}
 	for _, entry := range d.within {
+		keys = append(keys, strings.Replace(entry, "@", ":", 1))
+	}
+	return keys
+}
+
+// KeysAsEnclosing returns the keys by which [EnclosingKeys] can name a block device. Two md arrays on the same disks
+// have the same [Keys], so an array is named together with the partitions that it is built on.
+func KeysAsEnclosing(id string) []string {
+	d, _ := parseDevice(id)
+	keys := Keys(id)
+	for _, entry := range qualified(d.volume, d.within) {
 		keys = append(keys, strings.Replace(entry, "@", ":", 1))
 	}
 	return keys
