@@ -16,7 +16,7 @@ type SavedMemory struct {
 	Host haven.HostID
 	// SavedAt is the modification time of its file, or zero if that is unknown.
 	SavedAt time.Time
-	// Managed is set if the host has a managed-save image of the VM.
+	// Managed is set if the file is the VM's managed-save image.
 	Managed bool
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
@@ -56,6 +57,19 @@ func (c *Client) FirmwarePathsIn(xml []byte) (nvram, tpmDir string, err error) {
 
 // HasSavedMemory reports whether a domain has a managed-save image, without a call to libvirt.
 func (c *Client) HasSavedMemory(name string) bool {
-	_, err := os.Stat(filepath.Join(c.opts.SaveDir, name+".save"))
+	_, err := os.Stat(c.managedSavePath(name))
 	return err == nil
+}
+
+// ManagedSaveTime returns the modification time of a domain's managed-save image, or the zero time if it has none.
+func (c *Client) ManagedSaveTime(name string) time.Time {
+	image, err := os.Stat(c.managedSavePath(name))
+	if err != nil {
+		return time.Time{}
+	}
+	return image.ModTime()
+}
+
+func (c *Client) managedSavePath(name string) string {
+	return filepath.Join(c.opts.SaveDir, name+".save")
 }

@@ -31,7 +31,7 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 	list := &scriptList{files: files, log: r.Log}
 	d.Hypervisor.Starts = startsWithPass{d.Hypervisor.Starts, files, r.Log}
 	d.Hypervisor.Guard = &startguard.Host{
-		Saved: saved, Listener: listener, Drain: files.DrainRecords, HasSavedMemory: virt.HasSavedMemory,
+		Saved: saved, Listener: listener, Drain: files.DrainRecords, HasSavedMemory: virt.HasSavedMemory, ManagedSaveTime: virt.ManagedSaveTime,
 		Test: func(ctx context.Context, fresh bool) error {
 			list.saveIfMissing()
 			return test.run(ctx, fresh)

@@ -256,3 +256,22 @@ func TestRestoreFollowsTheMastersAnswers(t *testing.T) {
 		})
 	}
 }
+
+// P10: the master relaxes its checks for a managed-save image, so another file must not pass for it.
+func TestOnlyTheManagedImageCountsAsManaged(t *testing.T) {
+	managedAt := time.Date(2027, 1, 9, 8, 0, 0, 0, time.UTC)
+	g := newGuard(config.GuardEnforce)
+	g.d.Hook.HasSavedMemory = func(string) bool { return true }
+	g.d.Hook.ManagedSaveTime = func(string) time.Time { return managedAt }
+	for savedAt, want := range map[time.Time]bool{managedAt: true, managedAt.Add(time.Hour): false} {
+		var asked peer.MemoryRequest
+		g.d.Peers.CheckMemory.Serve = func(_ context.Context, _ haven.HostID, q peer.MemoryRequest) (peer.ClaimAnswer, error) {
+			asked = q
+			return peer.ClaimAnswer{}, nil
+		}
+		err := g.Check(t.Context(), hook.StartRequest{VM: "db", Restore: true, MemorySavedAt: savedAt})
+		if err != nil || asked.VM != "db" || asked.Managed != want {
+			t.Errorf("a file of %s: %v, after %+v", savedAt, err, asked)
+		}
+	}
+}

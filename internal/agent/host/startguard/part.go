@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/inventory"
@@ -29,6 +30,8 @@ type Host struct {
 	Test func(ctx context.Context, fresh bool) error
 	// HasSavedMemory reports whether a VM has a managed-save image here, without asking libvirt.
 	HasSavedMemory func(name string) bool
+	// ManagedSaveTime returns the modification time of that image, or the zero time. It is needed only for a restore.
+	ManagedSaveTime func(name string) time.Time
 	// Listener is nil if the socket for the hook could not be opened.
 	Listener net.Listener
 	// Drain calls keep for each pending record of an unchecked start or of an operator's override.
