@@ -37,6 +37,9 @@ func ReadHost(proc string) (Host, error) {
 	return h, nil
 }
 
+// WithHostsFile returns a Host that knows only the names in the text of a hosts file.
+func WithHostsFile(text string) Host { return Host{hostsFile: strings.ToLower(text)} }
+
 // Resolve returns the addresses of this host for which a name or address stands. It returns none if
 // the name also leads to another host, or to an address that may move to one.
 func (h Host) Resolve(name string) []netip.Addr {

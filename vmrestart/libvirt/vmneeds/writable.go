@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/diskid"
 	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/sys/localnet"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
@@ -96,7 +98,7 @@ func (n Needs) identifyImage(ctx context.Context, s *libvirtxml.DomainDiskSource
 	case s.Volume != nil:
 		return n.identifyVolume(ctx, libvirt.Volume{Pool: s.Volume.Pool, Name: s.Volume.Volume})
 	case s.Network != nil && s.Network.Snapshot == nil:
-		return []haven.WritableDisk{networkDisk(s.Network)}, nil
+		return []haven.WritableDisk{n.identifyNetworkDisk(s.Network)}, nil
 	}
 	return nil, nil
 }
@@ -144,7 +146,7 @@ func (n Needs) identifyVolume(ctx context.Context, v libvirt.Volume) ([]haven.Wr
 		}
 	}
 	if source := networkVolume(found.pool, v.Name); source != nil {
-		disks = append(disks, networkDisk(source))
+		disks = append(disks, n.identifyNetworkDisk(source))
 	}
 	return disks, nil
 }
@@ -166,6 +168,27 @@ func networkVolume(pool libvirtxml.StoragePool, volume string) *libvirtxml.Domai
 		s.Hosts = append(s.Hosts, libvirtxml.DomainDiskSourceHost{Name: h.Name, Port: h.Port})
 	}
 	return s
+}
+
+// identifyNetworkDisk is networkDisk with the addresses that this host's /etc/hosts has for the servers.
+func (n Needs) identifyNetworkDisk(s *libvirtxml.DomainDiskSourceNetwork) haven.WritableDisk {
+	local, _ := localnet.ReadHost(n.Client.Options().ProcRoot) // After an error, the servers have only their names.
+	return networkDisk(withServerAddresses(s, local))
+}
+
+// withServerAddresses adds the known addresses of an image's servers to their names, so that two names of one server
+// give one identity. A loopback address means another server on each host.
+func withServerAddresses(s *libvirtxml.DomainDiskSourceNetwork, local localnet.Host) *libvirtxml.DomainDiskSourceNetwork {
+	extended := *s
+	extended.Hosts = slices.Clone(s.Hosts)
+	for _, h := range s.Hosts {
+		for _, addr := range local.LookUp(h.Name) {
+			if addr.IsGlobalUnicast() && addr.String() != h.Name {
+				extended.Hosts = append(extended.Hosts, libvirtxml.DomainDiskSourceHost{Name: addr.String(), Port: h.Port})
+			}
+		}
+	}
+	return &extended
 }
 
 // networkDisk identifies an image that QEMU opens over the network.
