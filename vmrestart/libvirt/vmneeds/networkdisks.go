@@ -2,6 +2,7 @@ package vmneeds
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net"
 	"net/url"
@@ -20,6 +21,8 @@ type ServedDisk struct {
 	Name string
 	// Servers are names or addresses.
 	Servers []string
+	// Port is the TCP port of the first server.
+	Port string
 }
 
 // dependsOnOneServer reports whether the disks of a protocol are lost with their server. Those of Ceph and Gluster
@@ -66,7 +69,8 @@ func appendIfServed(all []ServedDisk, image *libvirtxml.DomainDiskSource) []Serv
 	if len(servers) == 0 {
 		return all
 	}
-	return append(all, ServedDisk{Name: networkDisk(image.Network).Name, Servers: servers})
+	port := cmp.Or(image.Network.Hosts[0].Port, defaultPorts(image.Network.Protocol))
+	return append(all, ServedDisk{Name: networkDisk(image.Network).Name, Servers: servers, Port: port})
 }
 
 // ServedDisksInNeeds lists the served images whose servers a definition may not name: the volumes of iscsi-direct
@@ -78,21 +82,22 @@ func ServedDisksInNeeds(needs haven.VMNeeds) (all []ServedDisk) {
 		}
 		pool, _ := url.ParseQuery(need.Value) // What is unreadable has no source.
 		if strings.HasPrefix(pool.Get("source"), "iscsi-direct:") {
-			all = append(all, ServedDisk{Name: need.Name, Servers: pool["server"]})
+			all = append(all, ServedDisk{Name: need.Name, Servers: pool["server"], Port: defaultPorts("iscsi")})
 		}
 	}
 	for _, image := range needs.Backing {
-		if protocol, _, _ := strings.Cut(image.Name, ":"); !dependsOnOneServer(protocol) {
+		protocol, _, _ := strings.Cut(image.Name, ":")
+		if !dependsOnOneServer(protocol) {
 			continue
 		}
-		servers := diskid.Servers(image.ID)
-		for i, server := range servers {
-			if host, _, err := net.SplitHostPort(server); err == nil {
-				servers[i] = host
+		disk := ServedDisk{Name: image.Name, Servers: diskid.Servers(image.ID), Port: defaultPorts(protocol)}
+		for i, server := range disk.Servers {
+			if host, port, err := net.SplitHostPort(server); err == nil {
+				disk.Servers[i], disk.Port = host, port
 			}
 		}
-		if len(servers) > 0 {
-			all = append(all, ServedDisk{Name: image.Name, Servers: servers})
+		if len(disk.Servers) > 0 {
+			all = append(all, disk)
 		}
 	}
 	return all

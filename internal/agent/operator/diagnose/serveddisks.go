@@ -23,19 +23,30 @@ type ServedDisks struct {
 	parsed map[string][]vmneeds.ServedDisk // by the digest of the definition
 }
 
+// ServedDisk is a served disk, with the name of a VM that has it.
+type ServedDisk struct {
+	vmneeds.ServedDisk
+	VM string
+}
+
 // Of returns the served disks of the protected VMs that run on a host, sorted by name.
-func (d *ServedDisks) Of(host haven.HostID) (all []vmneeds.ServedDisk) {
-	var definitions []ledger.Definition
+func (d *ServedDisks) Of(host haven.HostID) (all []ServedDisk) {
+	add := func(vm string, disks []vmneeds.ServedDisk) {
+		for _, disk := range disks {
+			all = append(all, ServedDisk{ServedDisk: disk, VM: vm})
+		}
+	}
+	definitions := map[string]ledger.Definition{} // by the VM's name
 	d.ViewLedger(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {
 			if vm.Owner == host && !vm.Unprotected && vm.RunsOrStarts() {
-				definitions = append(definitions, vm.Definition)
-				all = append(all, vmneeds.ServedDisksInNeeds(vm.Facts.Needs)...)
+				definitions[vm.Name] = vm.Definition
+				add(vm.Name, vmneeds.ServedDisksInNeeds(vm.Facts.Needs))
 			}
 		}
 	})
 	parsed := map[string][]vmneeds.ServedDisk{}
-	for _, definition := range definitions {
+	for vm, definition := range definitions {
 		disks, known := d.parsed[definition.SHA]
 		if !known {
 			// A definition that cannot be read cannot be started either, which the check of its needs reports.
@@ -43,35 +54,56 @@ func (d *ServedDisks) Of(host haven.HostID) (all []vmneeds.ServedDisk) {
 			disks, _ = vmneeds.ServedDisks(xml)
 		}
 		parsed[definition.SHA] = disks
-		all = append(all, disks...)
+		add(vm, disks)
 	}
 	d.parsed = parsed
-	compare := func(a, b vmneeds.ServedDisk) int {
+	compare := func(a, b ServedDisk) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), slices.Compare(a.Servers, b.Servers))
 	}
-	slices.SortFunc(all, compare)
-	return slices.CompactFunc(all, func(a, b vmneeds.ServedDisk) bool { return compare(a, b) == 0 })
+	slices.SortFunc(all, func(a, b ServedDisk) int { return cmp.Or(compare(a, b), strings.Compare(a.VM, b.VM)) })
+	return slices.CompactFunc(all, func(a, b ServedDisk) bool { return compare(a, b) == 0 })
 }
 
 // servedStorage returns the disks whose servers have known addresses. The first disk of each server comes first, so
 // that the limit of the list hides no server.
-func servedStorage(cfg *config.Config, local localnet.Host, disks []vmneeds.ServedDisk) []peer.RemoteStorage {
+func (m *Machine) servedStorage(cfg *config.Config, local localnet.Host, disks []ServedDisk) []peer.RemoteStorage {
 	var first, further []peer.RemoteStorage
 	seen := map[string]bool{}
-	for _, disk := range disks {
-		remote := peer.RemoteStorage{Path: disk.Name, Servers: serverAddresses(cfg, local, disk.Servers)}
-		servers := fmt.Sprint(remote.Servers)
-		switch {
-		case len(remote.Servers) == 0:
-		case seen[servers]:
+	add := func(disk ServedDisk, servers ...netip.Addr) {
+		remote, key := peer.RemoteStorage{Path: disk.Name, Servers: servers}, fmt.Sprint(servers)
+		if seen[key] {
 			further = append(further, remote)
-		default:
+		} else {
 			first = append(first, remote)
 		}
-		seen[servers] = true
+		seen[key] = true
+	}
+	connected := map[string][]netip.Addr{} // by server and port
+	for _, disk := range disks {
+		if servers := serverAddresses(cfg, local, disk.Servers); len(servers) > 0 {
+			add(disk, servers...)
+			continue
+		}
+		key := fmt.Sprint(disk.Servers, disk.Port)
+		if len(connected[key]) == 0 {
+			connected[key] = m.connectedServers(disk)
+		}
+		for _, server := range connected[key] { // They are no alternatives: the VM needs each of them.
+			add(disk, server)
+		}
 	}
 	all := slices.Concat(first, further)
 	return all[:min(len(all), maxRemoteStorage)]
+}
+
+// connectedServers returns the servers to which the QEMU of a disk's VM is connected on that disk's port. That gives
+// the address of a name that only DNS knows, and those of the VM's other servers with the same port.
+func (m *Machine) connectedServers(disk ServedDisk) []netip.Addr {
+	pid := strings.TrimSpace(m.readText("run/libvirt/qemu/" + disk.VM + ".pid"))
+	if pid == "" {
+		return nil
+	}
+	return localnet.Peers(m.path("proc/"+pid), disk.Port)
 }
 
 // serverAddresses returns the addresses of all the servers, or nil if one is unknown. It asks no name server, so a

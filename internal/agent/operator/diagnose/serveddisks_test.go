@@ -2,7 +2,10 @@ package diagnose
 
 import (
 	"fmt"
+	"net"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/fstest"
 
@@ -11,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sys/diskid"
 	"github.com/haven-ha/haven/internal/sys/localnet"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
@@ -22,7 +26,7 @@ func TestSetupNamesTheServersOfNetworkDisks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		vm := &ledger.VM{Owner: owner, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, Definition: definition}
+		vm := &ledger.VM{Name: name, Owner: owner, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, Definition: definition}
 		s.VMs[haven.VMID(name)] = vm
 		return vm
 	}
@@ -54,7 +58,7 @@ func TestReadOnlyDisksAndPoolVolumesAreServedDisks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	vm := &ledger.VM{Owner: "h2", Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, Definition: definition}
+	vm := &ledger.VM{Name: "db", Owner: "h2", Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, Definition: definition}
 	vm.Facts.Needs.Host = []haven.Need{
 		{Kind: vmneeds.NeedVolume, Name: "san/unit:0:0:1", Value: "server=d&source=iscsi-direct:iqn.p"},
 		{Kind: vmneeds.NeedVolume, Name: "ceph/db", Value: "server=e&source=rbd:vms"},
@@ -65,19 +69,45 @@ func TestReadOnlyDisksAndPoolVolumesAreServedDisks(t *testing.T) {
 	}
 	s := &ledger.State{VMs: map[haven.VMID]*ledger.VM{"db": vm}}
 	disks := ServedDisks{ViewLedger: func(view func(*ledger.State, ledger.Position)) { view(s, ledger.Position{}) }}
-	if got, want := fmt.Sprint(disks.Of("h2")), "[{iscsi:iqn.t/1 [b]} {nbd:base [a]} {nbd:in-header [f]} {san/unit:0:0:1 [d]}]"; got != want {
+	const want = "[{{iscsi:iqn.t/1 [b] 3260} db} {{nbd:base [a] 10809} db} {{nbd:in-header [f] 10809} db} {{san/unit:0:0:1 [d] 3260} db}]"
+	if got := fmt.Sprint(disks.Of("h2")); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
 func TestManyDisksOfOneServerHideNoOtherServer(t *testing.T) {
-	var disks []vmneeds.ServedDisk
+	var disks []ServedDisk
 	for i := range 2 * maxRemoteStorage {
-		disks = append(disks, vmneeds.ServedDisk{Name: fmt.Sprint("nbd:", i), Servers: []string{"10.0.0.9"}})
+		disks = append(disks, servedDisk(fmt.Sprint("nbd:", i), "10.0.0.9", "10809"))
 	}
-	disks = append(disks, vmneeds.ServedDisk{Name: "nbd:last", Servers: []string{"10.0.0.1"}})
-	got := servedStorage(config.Default(config.ProfileNormal), localnet.Host{}, disks)
+	disks = append(disks, servedDisk("nbd:last", "10.0.0.1", "10809"))
+	got := MountsOnly(fstest.MapFS{}).servedStorage(config.Default(config.ProfileNormal), localnet.Host{}, disks)
 	if len(got) != maxRemoteStorage || got[1].Path != "nbd:last" {
 		t.Errorf("got %v", got)
+	}
+}
+
+func servedDisk(name, server, port string) ServedDisk {
+	return ServedDisk{ServedDisk: vmneeds.ServedDisk{Name: name, Servers: []string{server}, Port: port}, VM: "db"}
+}
+
+// The test's process stands for QEMU.
+func TestServerThatOnlyDNSKnowsIsFoundByItsConnection(t *testing.T) {
+	server := must.Value(net.Listen("tcp", "127.0.0.2:0"))(t)
+	defer server.Close()
+	connection := must.Value(net.Dial("tcp", server.Addr().String()))(t)
+	defer connection.Close()
+	_, port, _ := net.SplitHostPort(server.Addr().String())
+
+	root := t.TempDir()
+	pidFile := filepath.Join(root, "run/libvirt/qemu/db.pid")
+	must.NoError(t, os.MkdirAll(filepath.Dir(pidFile), 0o700))
+	must.NoError(t, os.WriteFile(pidFile, fmt.Append(nil, os.Getpid()), 0o600))
+	must.NoError(t, os.Symlink("/proc", filepath.Join(root, "proc")))
+
+	disks := []ServedDisk{servedDisk("nbd:db", "storage.example", port), servedDisk("nbd:not-connected", "storage.example", "1")}
+	got := NewMachine(root).servedStorage(config.Default(config.ProfileNormal), localnet.Host{}, disks)
+	if want := "[{ nbd:db [127.0.0.2]}]"; fmt.Sprint(got) != want {
+		t.Errorf("got %v, want %s", got, want)
 	}
 }

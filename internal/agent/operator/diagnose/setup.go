@@ -16,7 +16,6 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/internal/sys/localnet"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
-	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // Limits of the lists in peer.Setup, which every report has.
@@ -24,7 +23,7 @@ const maxOwnAddresses, maxRemoteStorage = 32, 32
 
 // Setup returns the facts about this host's set-up, for its reports. vmStorage are the mount points and block devices
 // that hold disks of VMs, and served are the disks that QEMU opens on a server. It touches no storage that can hang.
-func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []string, served []vmneeds.ServedDisk) (s peer.Setup) {
+func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []string, served []ServedDisk) (s peer.Setup) {
 	local := m.localNetwork()
 	mounts := fileid.ParseMounts(m.readText("proc/self/mountinfo"))
 	exports := mounts.Exports(m.systemFiles())
@@ -45,7 +44,7 @@ func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []strin
 		s.Addresses = ownAddresses(cfg.Hosts[host], local)
 	}
 	s.RemoteStorage = remoteStorage(mounts, cfg.Heartbeat.Stores, vmStorage)
-	s.RemoteStorage = append(s.RemoteStorage, servedStorage(cfg, local, served)...)
+	s.RemoteStorage = append(s.RemoteStorage, m.servedStorage(cfg, local, served)...)
 	if m.mounts != nil { // The interfaces of this machine are not those of a simulated host.
 		return s
 	}
