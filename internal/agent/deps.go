@@ -213,6 +213,9 @@ type Hypervisor struct {
 	Guard *startguard.Host
 	// Revisions keeps VMs from starting with outdated disks.
 	Revisions vms.Revisions
+	// CandidatesFile, if set, keeps the VMs that a master may just have protected across a crash of the agent. It must
+	// be on a file system that cannot hang.
+	CandidatesFile string
 	// Reset resets this machine at once, without touching anything that could hang. It returns only
 	// if it fails.
 	Reset func() error

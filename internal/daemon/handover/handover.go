@@ -8,6 +8,9 @@ const WatchdogFile = "/run/haven/watchdog"
 // FeedsFile is the memory through which agent and helper take turns at feeding the watchdog.
 const FeedsFile = "/run/haven/watchdog-feeds"
 
+// CandidatesFile lists the VMs that a master may just have protected, for the storage lease of the next agent.
+const CandidatesFile = "/run/haven/lease-candidates"
+
 // LockName is the file in the data directory on which the agent holds an flock.
 const LockName = "lock"
 

@@ -12,7 +12,12 @@ import (
 )
 
 // Load reads which autostart flags earlier runs of this agent switched off.
-func (df *Definitions) Load() { df.takeovers = newTakeovers(df.d.AutostartStore, df.d.Boot, df.d.Log) }
+func (df *Definitions) Load() {
+	df.takeovers = newTakeovers(df.d.AutostartStore, df.d.Boot, df.d.Log)
+	if df.d.CandidatesFile != "" {
+		df.candidates.load(df.d.CandidatesFile, time.Now())
+	}
+}
 
 // ServeDisableAutostart disables a VM's autostart in libvirt, after saving the previous setting on disk.
 // Only the master may ask.

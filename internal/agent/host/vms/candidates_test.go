@@ -1,11 +1,13 @@
 package vms
 
 import (
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // P1: only a master's list ends the doubt, so a host that is cut off keeps filtering the VM.
@@ -17,8 +19,8 @@ func TestVMCountsAsProtectedOnceItsDefinitionIsRead(t *testing.T) {
 			t.Errorf("%s: %v, want %v", when, got, ids)
 		}
 	}
-	df.candidates.add(vm1, read)
-	df.candidates.add(vm2, read)
+	must.NoError(t, df.candidates.add(vm1, read))
+	must.NoError(t, df.candidates.add(vm2, read))
 	want("without a list", vm1, vm2)
 
 	df.candidates.settle(nil, read.Add(time.Second))
@@ -31,4 +33,25 @@ func TestVMCountsAsProtectedOnceItsDefinitionIsRead(t *testing.T) {
 
 	df.candidates.settle(list, read.Add(protectedWithin+time.Second))
 	want("after a late list without the other", vm2)
+}
+
+// P1: the next agent filters the VM even if the host is cut off before it gets a list.
+func TestCandidateOutlivesACrashOfTheAgent(t *testing.T) {
+	file, read := filepath.Join(t.TempDir(), "candidates"), time.Now()
+	afterCrash := func() []haven.VMID {
+		next := &Definitions{}
+		next.candidates.load(file, read.Add(time.Hour))
+		return next.ProtectedIDs()
+	}
+	var c candidates
+	c.load(file, read)
+	must.NoError(t, c.add(vm1, read))
+	must.NoError(t, c.add(vm2, read.Add(protectedWithin)))
+	if got := afterCrash(); !slices.Equal(got, []haven.VMID{vm1, vm2}) {
+		t.Errorf("without a list: %v", got)
+	}
+	c.settle([]haven.VMAssignment{{VM: vm2}}, read.Add(protectedWithin+time.Second))
+	if got := afterCrash(); !slices.Equal(got, []haven.VMID{vm2}) {
+		t.Errorf("after a list that is too late for one, and names the other: %v", got)
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
@@ -82,7 +81,7 @@ func (od *Orders) ServeDefinition(ctx context.Context, _ haven.HostID, id haven.
 		return peer.DefinitionAnswer{}, fmt.Errorf("read definition of VM %s: %w", id, err)
 	}
 	if info.Manager == "" {
-		od.definitions.candidates.add(id, time.Now())
+		od.definitions.noteCandidate(ctx, id)
 	}
 	answer := peer.DefinitionAnswer{Boot: od.d.Boot, Info: info, XML: xml, Facts: facts}
 	if info.State.Present() {

@@ -34,6 +34,8 @@ import (
 type Deps struct {
 	WritableDisks WritableDisksFunc
 	BackingFiles  BackingFilesFunc
+	// CandidatesFile is optional; see agent.Hypervisor.
+	CandidatesFile string
 
 	Boot haven.BootID
 	// Boottime reads a monotonic clock that keeps running while the host is suspended.

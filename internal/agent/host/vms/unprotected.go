@@ -25,6 +25,13 @@ func (df *Definitions) ProtectedIDs() []haven.VMID {
 	return ids
 }
 
+// noteCandidate records that a master may be about to protect a VM.
+func (df *Definitions) noteCandidate(ctx context.Context, id haven.VMID) {
+	if err := df.candidates.add(id, time.Now()); err != nil && df.d.Config.Current().Fencing.Lease {
+		df.d.Throttle.Warn(ctx, df.d.Log, "candidates", "cannot record a new VM for the storage lease of the next agent process", "error", err)
+	}
+}
+
 // ShutDownOthers asks the guests of all VMs but the given ones to shut down. It returns when they are off, or when
 // ctx ends.
 func (df *Definitions) ShutDownOthers(ctx context.Context, except []haven.VMID) {
