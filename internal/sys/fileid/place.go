@@ -36,6 +36,13 @@ func (ms Mounts) SharedPlace(name string) (SharedPlace, bool) {
 	return place, true
 }
 
+// TypeAt returns the type of the file system that holds an absolute path. Like Remote, it never touches a file system
+// that can hang.
+func (ms Mounts) TypeAt(name string) string {
+	_, holder := ms.holder(name)
+	return holder.Type
+}
+
 // holder returns a path without its symbolic links, and the mount that holds it.
 func (ms Mounts) holder(name string) (string, mountinfo.Mount) {
 	resolved, _, id := ms.Locate(name)

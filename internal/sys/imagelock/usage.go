@@ -6,8 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"runtime"
+	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
 // readingByte is locked by every QEMU that has the image open.
@@ -15,8 +18,8 @@ const readingByte = 100
 
 // Usage is what QEMU's locks say about an image.
 type Usage struct {
-	// Mount is equal for images on one mount. It is empty for anything but a file: the locks of a block device are
-	// visible only on their own host.
+	// Mount is equal for images on one mount. It is empty if the locks would say nothing about another host, as on a
+	// block device.
 	Mount string `json:"mount,omitempty"`
 	// Written is set if a QEMU may write to the image, and Read if one has it open.
 	Written bool `json:"written,omitempty"`
@@ -28,6 +31,20 @@ type Usage struct {
 // Call it only for the images of a host that is confirmed off. A Linux NFS server keeps the locks of a client that
 // it has not heard from, until another client tests one of them. That client then loses all its locks.
 func UsageOf(path string) (Usage, error) {
+	mounts, _ := fileid.ReadMounts() // Without them, the locks are tested.
+	return usageOn(mounts, path)
+}
+
+// showsDeadHostsLocks reports whether a file system is fit for the test. BeeGFS and virtiofs keep locks on each host
+// by default, so the tester would see only its own. GPFS is not known to end all locks of a dead host at one moment.
+func showsDeadHostsLocks(fileSystem string) bool {
+	return !slices.Contains([]string{"beegfs", "gpfs", "virtiofs"}, fileSystem)
+}
+
+func usageOn(mounts fileid.Mounts, path string) (Usage, error) {
+	if !showsDeadHostsLocks(mounts.TypeAt(path)) {
+		return Usage{}, nil
+	}
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BASIC_STATS|unix.STATX_MNT_ID, &st); err != nil {
 		return Usage{}, fmt.Errorf("stat %s: %w", path, err)

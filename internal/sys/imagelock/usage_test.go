@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // With root_squash, only the image's owner may open it.
@@ -33,5 +36,21 @@ func TestUsageIsTestedAsAnotherUser(t *testing.T) {
 	}
 	if u, err := testUsageAs(path, qemu, qemu); err != nil || !u.Written {
 		t.Errorf("as its owner: %+v, %v", u, err)
+	}
+}
+
+// A reader on the testing host must not make a dead host's image look like a backing file.
+func TestLocksAreIgnoredWhereTheyCanMislead(t *testing.T) {
+	dir := must.Value(filepath.EvalSymlinks(t.TempDir()))(t)
+	path := filepath.Join(dir, "db.img")
+	file := must.Value(os.Create(path))(t)
+	defer file.Close()
+	must.NoError(t, unix.FcntlFlock(file.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK, Start: readingByte, Len: 1}))
+	for fileSystem, tested := range map[string]bool{"nfs4": true, "ceph": true, "beegfs": false, "gpfs": false, "virtiofs": false} {
+		mounts := fileid.ParseMounts("1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:50 / " + dir + " rw - " + fileSystem + " storage rw\n")
+		u, err := usageOn(mounts, path)
+		if err != nil || u.Read != tested || (u.Mount != "") != tested {
+			t.Errorf("%s: %+v, %v", fileSystem, u, err)
+		}
 	}
 }
