@@ -174,6 +174,7 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	case <-ctx.Done():
 		log.Info("stopping")
 		service.Notify(log, service.Stopping)
+		awaitAutoShutdown(parts, heartbeats, virt.Options().AutoShutdownTime(), log)
 		disarmOrphan(backup, heartbeats, cfg.DataDir, endFeeding, log)
 		heartbeats.MarkStopping(parts)
 		stop()

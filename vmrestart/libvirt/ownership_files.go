@@ -173,7 +173,7 @@ var dynamicOwnershipOff = regexp.MustCompile(`(?m)^\s*dynamic_ownership\s*=\s*0\
 // has turned that off, and has not been modified since libvirt started.
 func (o Options) ChangesOwners() bool {
 	o = o.withDefaults()
-	path := filepath.Join(filepath.Dir(o.ConfigDir), "qemu.conf")
+	path := o.qemuConf()
 	text, _ := os.ReadFile(path) // Without it, libvirt has its defaults.
 	if !dynamicOwnershipOff.Match(text) {
 		return true

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/internal/daemon/storeset"
 	"github.com/haven-ha/haven/internal/hostinfo/firmwaresum"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -143,6 +144,17 @@ func (b *Heartbeats) endTransitionIfSafe() {
 func (b *Heartbeats) MarkStopping(ctx context.Context) {
 	b.poll(ctx)
 	b.leaving.Store(true)
+}
+
+// AwaitNoVMs waits until a complete inventory lists no VM, and reports whether that came before ctx ended.
+func (b *Heartbeats) AwaitNoVMs(ctx context.Context) bool {
+	for again := true; again; again = sleep.For(ctx, b.interval()) {
+		b.poll(ctx)
+		if last := b.last.Load(); last != nil && last.complete && len(last.vms) == 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // watch polls the VM inventory at each interval. Heartbeat writers use the latest result, and never
