@@ -42,8 +42,8 @@ It is safe to repeat: it finishes an interrupted run, starts services that are
 stopped, and says whether it changed anything. It refuses values that differ
 from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 		Example: `  haven init
-  haven init --cluster prod --store /mnt/nfs1
-  haven init --cluster prod --store /mnt/nfs1 --bmc none -o json
+  haven init --cluster prod --store /mnt/haven
+  haven init --cluster prod --store /mnt/haven --bmc none -o json
   haven init --bmc 10.1.0.11 --bmc-user haven --bmc-password-file bmc.password`,
 	}
 	in := &initFlags{setupFlags: a.setupFlags(cmd)}

@@ -26,7 +26,7 @@ var (
 	hostsScript = flag.String("script", "", "`file` to run instead of an interactive shell")
 )
 
-const hostsHelp = `Hosts kvm-01 to kvm-03 (10.0.0.11 to 13) have the packages and share /mnt/nfs1. kvm-03 runs the VM db1.
+const hostsHelp = `Hosts kvm-01 to kvm-03 (10.0.0.11 to 13) have the packages and share /mnt/nfs1 and /mnt/haven. kvm-03 runs the VM db1.
 Their BMCs are 10.1.0.11 to 13, with the user haven and the password ` + bmcPassword + ` (in /root/bmc.password).
 
   kvm-01 [COMMAND]         open a root shell on that host, or run a command line there

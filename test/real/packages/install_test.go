@@ -33,7 +33,7 @@ func (s *site) startGuest(name string) {
 func TestInstall(t *testing.T) {
 	s := newSite(t, 3)
 	first := s.hosts["kvm-01"]
-	first.refuses("echo wrong >/root/wrong; haven init --cluster prod --store /mnt/nfs1 --bmc 10.1.0.11 --bmc-user haven --bmc-password-file /root/wrong", "FAIL  bmc")
+	first.refuses("echo wrong >/root/wrong; haven init --cluster prod --store /mnt/haven --bmc 10.1.0.11 --bmc-user haven --bmc-password-file /root/wrong", "FAIL  bmc")
 
 	out := s.follow(tutorialPage, "Create the cluster", "10.1.0.11", "haven", bmcPassword)
 	if len(out) != 5 {
@@ -109,7 +109,7 @@ func badJoinsLeaveNothing(s *site) {
 	fourth.refuses("haven join "+forged.Encode(), enroll.ErrWrongCA.Error())
 
 	fourth.refuses("haven join --libvirt-socket /run/none "+s.token, "FAIL  libvirt")
-	fourth.refuses("cp -a /mnt/nfs1 /root/copy; unshare --mount sh -ec 'mount --bind /root/copy /mnt/nfs1; haven join "+s.token+"'", "no member's heartbeat changes")
+	fourth.refuses("cp -a /mnt/haven /root/copy; unshare --mount sh -ec 'mount --bind /root/copy /mnt/haven; haven join "+s.token+"'", "no member's heartbeat changes")
 	fourth.write("/etc/systemd/system/havend.service.d/broken.conf", "[Service]\nExecStartPre=/bin/false\n")
 	fourth.refuses("systemctl daemon-reload; haven join "+s.token, "was undone")
 	fourth.run("rm -r /etc/systemd/system/havend.service.d; systemctl daemon-reload")
@@ -200,7 +200,7 @@ func witnessJoins(s *site) {
 	s.t.Helper()
 	m := s.hosts["kvm-03"]
 	m.comes("! systemctl is-active havend")
-	m.run("systemctl stop 'libvirtd*'; mount -t tmpfs none /mnt/nfs1")
+	m.run("systemctl stop 'libvirtd*'; mount -t tmpfs none /mnt/nfs1; mount -t tmpfs none /mnt/haven")
 	s.typeOn("kvm-01", "haven host add kvm-03 --witness")
 	s.typeOn("kvm-03", "haven join TOKEN")
 	m.refuses("systemctl is-active haven-helper", "inactive")

@@ -22,7 +22,7 @@ func TestInstallUndone(t *testing.T) {
 	second.run("systemctl stop havend; rm -r /etc/haven/* /var/lib/haven/*")
 	s.typeOn("kvm-01", "haven host add kvm-02 --bmc 10.1.0.12")
 	s.typeOn("kvm-02", "haven join TOKEN")
-	first.comes("haven store dump nfs1 | grep -E 'kvm-02 +helper'")
+	first.comes("haven store dump haven | grep -E 'kvm-02 +helper'")
 
 	// The other is reset.
 	guest := third.run("virsh -q autostart db1; virsh domid db1")
@@ -54,13 +54,13 @@ func TestInstallUndone(t *testing.T) {
 	first.run("systemctl stop havend")
 	third.run("systemctl stop havend")
 	s.typeOn("kvm-03", "haven reset --force", "kvm-03")
-	const erase = "haven store delete /mnt/nfs1/.haven --cluster prod"
+	const erase = "haven store delete /mnt/haven/.haven --cluster prod"
 	if out := s.typeOn("kvm-01", "haven reset --force", "kvm-01"); !strings.Contains(out, erase) {
 		t.Errorf("reset does not print %q", erase)
 	}
 	isReset(t, first)
 	isReset(t, third)
-	third.run(autostarts + "; " + erase + "; test ! -e /mnt/nfs1/.haven; test -e /mnt/nfs1/db1.img; dpkg -P haven")
+	third.run(autostarts + "; " + erase + "; test ! -e /mnt/haven/.haven; test -e /mnt/nfs1/db1.img; dpkg -P haven")
 }
 
 // isReset checks that a host has no files, enabled units or running services of Haven.

@@ -44,7 +44,7 @@ const (
 // shared storage. All of it is in the test's own network namespace.
 type site struct {
 	t       *testing.T
-	storage string
+	storage string // has a directory for each export
 	hosts   map[string]*machine
 	bmcs    map[string]*ipmitest.BMC
 	// token is the last one that a command printed.
@@ -53,7 +53,7 @@ type site struct {
 	tutorialCommands []string
 	// power keeps a BMC from cutting the power of a host that runFirmware is booting.
 	power sync.Mutex
-	// converged sites have a storage network for Ceph instead of /mnt/nfs1.
+	// converged sites have a storage network for Ceph instead of /mnt/nfs1 and /mnt/haven.
 	converged bool
 }
 
@@ -97,7 +97,8 @@ func (s *site) addBareHost(n int) *machine {
 	if s.converged {
 		m.addWatchdog()
 	} else {
-		s.mountStorage(m)
+		s.mountStorage(m, "/mnt/nfs1")
+		s.mountStorage(m, "/mnt/haven")
 	}
 	m.run("cat >>/etc/libvirt/qemu.conf <<'EOF'" + qemuExceptions + "EOF")
 	m.run(fmt.Sprintf("echo 10.0.0.1%d %s >>/etc/hosts", n, name)) // libvirt looks its name up during a migration.
@@ -143,11 +144,11 @@ func TestMain(m *testing.M) {
 }
 
 // mountStorage uses the lab's file system: Haven does not take a local one for shared.
-func (s *site) mountStorage(m *machine) {
+func (s *site) mountStorage(m *machine, point string) {
 	s.t.Helper()
-	at := m.path("/mnt/nfs1")
-	mustRun(s.t, "mkdir", at)
-	server := exec.Command(os.Args[0], storageServer, s.storage, at, filepath.Join(s.t.TempDir(), "control"))
+	export, at := filepath.Join(s.storage, filepath.Base(point)), m.path(point)
+	mustRun(s.t, "mkdir", "-p", export, at)
+	server := exec.Command(os.Args[0], storageServer, export, at, filepath.Join(s.t.TempDir(), "control"))
 	server.Stderr, server.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := server.Start(); err != nil {
 		s.t.Fatal(err)
@@ -157,7 +158,7 @@ func (s *site) mountStorage(m *machine) {
 		_ = server.Wait()
 		mustRun(s.t, "umount", "--lazy", at)
 	})
-	m.comes("test $(stat -c %d /mnt/nfs1) != $(stat -c %d /mnt)")
+	m.comes("test $(stat -c %d " + point + ") != $(stat -c %d /mnt)")
 }
 
 // parkedStorage holds a machine's shared storage while /mnt/nfs1 is to be empty.
