@@ -17,7 +17,7 @@ import (
 
 func (a *Agent) newDiagnose() *diagnose.Doctor {
 	return diagnose.New(diagnose.Deps{
-		Config: a.cfg, Helper: a.d.Helper, Host: a.d.Host, Hypervisor: a.hyp.Libvirt, Machine: a.d.Machine,
+		Config: a.cfg, Disks: a.d.Disks, Helper: a.d.Helper, Host: a.d.Host, Hypervisor: a.hyp.Libvirt, Machine: a.d.Machine,
 		Net: a.net, Paths: a.paths, Version: a.d.Version,
 		Client: a.client, Ledger: a.ledger, Peers: a.peers,
 		Consensus: a.consensus, Definitions: a.vms.Definitions, Guard: a.guard,

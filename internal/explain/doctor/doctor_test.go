@@ -192,6 +192,7 @@ func TestEachFactCounts(t *testing.T) {
 		{"a transient network", func(s *Collected) { one(s).Boot.TransientNetworks = []string{"lan"} }, "warn boot [kvm-02] lan is not persistent"},
 		{"no gate", func(s *Collected) { one(s).Boot.GateEnabled = haven.No }, "fail boot [kvm-02] not enabled"},
 		{"gate elsewhere", func(s *Collected) { one(s).Boot.UnguardedDataDir = "/srv/haven" }, "fail boot [kvm-02] /srv/haven"},
+		{"QEMU's user owns the store", func(s *Collected) { one(s).Stores[0].OwnedByQEMU = true }, "warn stores [kvm-02] belongs to QEMU's user"},
 		{"guests are suspended", func(s *Collected) { one(s).Boot.OnShutdown = "suspend" }, "warn boot [kvm-02] suspends"},
 		{"device fails", device(func(d *client.DeviceStatus) { d.Failed, d.Detail = "auth", "refused" }), "fail fencing [kvm-02] (auth): refused"},
 		{"device not tested", device(func(d *client.DeviceStatus) { d.Tested = time.Time{} }), "warn fencing [kvm-02] not tested"},

@@ -148,6 +148,8 @@ type Store struct {
 	Error string `json:"error,omitempty"`
 	// Stale is set if the Error is a stale file handle.
 	Stale bool `json:"stale,omitempty"`
+	// OwnedByQEMU is set if the store is a directory that belongs to QEMU's user.
+	OwnedByQEMU bool `json:"owned_by_qemu,omitempty"`
 	// HungFor is how long the store has not answered.
 	HungFor client.Millis `json:"hung_ms,omitempty"`
 	Read    client.Millis `json:"read_ms,omitempty"`  // duration of the last read

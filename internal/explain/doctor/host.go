@@ -42,6 +42,10 @@ func checkStores(b *reportBuilder, f *Facts) {
 		if s.Mount != nil {
 			checkStoreMount(b, f, s)
 		}
+		if s.OwnedByQEMU {
+			b.warn(f.Host, name+" belongs to QEMU's user", "A guest that breaks into its QEMU process could forge heartbeats.",
+				"Move the store to an export of its own, as docs/recipes/nfs.md shows.")
+		}
 	}
 }
 

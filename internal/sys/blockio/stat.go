@@ -19,6 +19,8 @@ type Attr struct {
 	CTime int64 `json:"ctime_ns"`
 	// Regular is set for a regular file. Writes to a block device do not update these times.
 	Regular bool `json:"regular"`
+	// Owner is the ID of its user, or 0 if the file system does not say.
+	Owner uint32 `json:"uid,omitempty"`
 	// FileSystem is the type of the file system. Shared is set if several hosts can mount that type, and
 	// false if it is unknown.
 	FileSystem string `json:"fs"`
@@ -34,7 +36,7 @@ func (a Attr) SameFile(b Attr) bool { return a.Dev == b.Dev && a.Ino == b.Ino }
 func Stat(path string) (Attr, error) {
 	var st unix.Statx_t
 	const want = unix.STATX_TYPE | unix.STATX_INO | unix.STATX_SIZE | unix.STATX_BLOCKS | unix.STATX_MTIME | unix.STATX_CTIME
-	if err := unix.Statx(unix.AT_FDCWD, path, unix.AT_STATX_FORCE_SYNC, want, &st); err != nil {
+	if err := unix.Statx(unix.AT_FDCWD, path, unix.AT_STATX_FORCE_SYNC, want|unix.STATX_UID, &st); err != nil {
 		return Attr{}, fmt.Errorf("stat %s: %w", path, err)
 	}
 	if st.Mask&want != want {
@@ -45,7 +47,7 @@ func Stat(path string) (Attr, error) {
 		return Attr{}, err
 	}
 	return Attr{
-		Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino, Size: st.Size, Blocks: st.Blocks,
+		Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino, Size: st.Size, Blocks: st.Blocks, Owner: st.Uid,
 		MTime: st.Mtime.Sec*1e9 + int64(st.Mtime.Nsec), CTime: st.Ctime.Sec*1e9 + int64(st.Ctime.Nsec),
 		Regular: st.Mode&unix.S_IFMT == unix.S_IFREG, FileSystem: name, Shared: !local && shared(name),
 	}, nil

@@ -59,6 +59,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 		f.GossipKey = keys[0].ID
 	}
 	f.Stores = dr.storeFacts(m.Mounts)
+	dr.markStoresOfQEMU(ctx, f.Stores, m.qemuUID)
 	if dr.d.Hypervisor != nil {
 		f.VMs, f.Disks = VMFacts(ctx, dr.d.Hypervisor, dr.d.Definitions.ProtectedHere(), m)
 		f.VMs.Inherited = dr.withoutPinned(f.VMs.Inherited)

@@ -63,6 +63,7 @@ type MachineFacts struct {
 	FileConfig  *config.Config
 	Mounts      string // the text of /proc/self/mountinfo
 	lockManager string // lock_manager in qemu.conf
+	qemuUID     uint32 // see Machine.qemuUID
 }
 
 // Examine reads all facts. It returns when ctx ends, even if a read hangs.
@@ -104,6 +105,7 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	if t.lockManager = setting(m.readText("etc/libvirt/qemu.conf"), "lock_manager"); t.lockManager == "nop" {
 		t.lockManager = "" // libvirt's name for no lock manager
 	}
+	t.qemuUID = m.qemuUID()
 	t.Clock.Synchronised = synchronised()
 	t.Boot = doctor.Boot{
 		GateEnabled: m.unitEnabled("haven-gate.service"), LibvirtGuestsEnabled: m.unitEnabled("libvirt-guests.service"), OnShutdown: m.onShutdown(),

@@ -23,6 +23,7 @@ import (
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
 	Config     *config.Live
+	Disks      detect.Disks
 	Helper     detect.HelperProbe // optional
 	Host       haven.HostID
 	Hypervisor vms.Hypervisor // nil on a witness
