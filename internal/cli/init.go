@@ -57,7 +57,7 @@ from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 	f.StringVar(&p.BMCPin, "bmc-pin", "", bmcPinUsage)
 	f.StringVar(&p.Action, "fence-action", "", "`action` for a failed host: reboot (default), off, blink or none")
 	oneOf(cmd, "fence-action", "off", "reboot", "blink", "none")
-	f.BoolVar(&p.Lease, "lease", false, "turn on the storage lease, which restarts VMs on NFS 4.1 or 4.2 half a minute after a pulled plug, and needs no BMC (default: on, unless all storage is on block devices)")
+	f.BoolVar(&p.Lease, "lease", false, "turn on the storage lease, which restarts VMs on NFS 4.1 or 4.2 less than a minute after a pulled plug, and needs no BMC (default: on, unless all storage is on block devices)")
 	watchdog := f.VarPF(watchdogFlag{p}, "watchdog", "", "arm each host's watchdog, which can reset a running host; --watchdog=patient outlasts a switch reboot, but recovers in 9 to 10 minutes instead of half a minute (default: patient, on physical hosts)")
 	watchdog.NoOptDefVal = "true"
 	f.StringArrayVar(&p.Set, "set", nil, "another setting, as `KEY=VALUE`; may be repeated")
