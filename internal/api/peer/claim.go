@@ -70,7 +70,7 @@ type MemoryRequest struct {
 	VM haven.VMID `json:"vm"`
 	// SavedAt is the modification time of the file, or zero if it is unknown.
 	SavedAt time.Time `json:"saved_at,omitzero"`
-	// Managed is set if the host has a managed-save image of the VM.
+	// Managed is set if the file is the VM's managed-save image.
 	Managed bool `json:"managed,omitempty"`
 }
 

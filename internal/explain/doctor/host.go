@@ -168,7 +168,7 @@ func checkBoot(b *reportBuilder, f *Facts) {
 	}
 	if f.Boot.LibvirtGuestsEnabled == haven.Yes && f.Boot.OnShutdown == "suspend" {
 		b.warn(f.Host, "libvirt-guests suspends VMs to disk when the host shuts down",
-			"Haven does not resume a saved VM, which may have run elsewhere meanwhile. It boots as after a crash.",
+			"A VM that restarts on another host meanwhile loses its saved memory, and boots as after a crash.",
 			"Set ON_SHUTDOWN=shutdown in /etc/default/libvirt-guests or /etc/sysconfig/libvirt-guests.")
 	}
 }

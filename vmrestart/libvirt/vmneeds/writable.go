@@ -98,7 +98,7 @@ func (n Needs) identifyImage(ctx context.Context, s *libvirtxml.DomainDiskSource
 	case s.Volume != nil:
 		return n.identifyVolume(ctx, libvirt.Volume{Pool: s.Volume.Pool, Name: s.Volume.Volume})
 	case s.Network != nil && s.Network.Snapshot == nil:
-		return []haven.WritableDisk{n.identifyNetworkDisk(s.Network)}, nil
+		return []haven.WritableDisk{identifyNetworkDisk(s.Network)}, nil
 	}
 	return nil, nil
 }
@@ -146,7 +146,7 @@ func (n Needs) identifyVolume(ctx context.Context, v libvirt.Volume) ([]haven.Wr
 		}
 	}
 	if source := networkVolume(found.pool, v.Name); source != nil {
-		disks = append(disks, n.identifyNetworkDisk(source))
+		disks = append(disks, identifyNetworkDisk(source))
 	}
 	return disks, nil
 }
@@ -171,9 +171,9 @@ func networkVolume(pool libvirtxml.StoragePool, volume string) *libvirtxml.Domai
 }
 
 // identifyNetworkDisk is networkDisk with the addresses that this host's /etc/hosts has for the servers.
-func (n Needs) identifyNetworkDisk(s *libvirtxml.DomainDiskSourceNetwork) haven.WritableDisk {
-	local, _ := localnet.ReadHost(n.Client.Options().ProcRoot) // After an error, the servers have only their names.
-	return networkDisk(withServerAddresses(s, local))
+func identifyNetworkDisk(s *libvirtxml.DomainDiskSourceNetwork) haven.WritableDisk {
+	hosts, _ := os.ReadFile("/etc/hosts") // Without it, the servers have only their names.
+	return networkDisk(withServerAddresses(s, localnet.WithHostsFile(string(hosts))))
 }
 
 // withServerAddresses adds the known addresses of an image's servers to their names, so that two names of one server

@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Load reads which autostart flags earlier runs of this agent switched off.
+// Load reads which autostart flags earlier runs of this agent switched off, and which VMs they had left as candidates.
 func (df *Definitions) Load() {
 	df.takeovers = newTakeovers(df.d.AutostartStore, df.d.Boot, df.d.Log)
 	if df.d.CandidatesFile != "" {
