@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/paths"
 	"github.com/haven-ha/haven/internal/agent/core/revoked"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
+	"github.com/haven-ha/haven/internal/agent/host/guestwatch"
 	"github.com/haven-ha/haven/internal/agent/host/imageowner"
 	"github.com/haven-ha/haven/internal/agent/host/keyring"
 	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
@@ -80,6 +81,7 @@ type Agent struct {
 	transition *transition.Tracker
 	vms        *vms.Parts
 	guard      *startguard.Guard
+	guestwatch *guestwatch.Watcher
 	readmit    *readmit.Server
 	keyring    *keyring.Ring
 	report     *report.Reporter

@@ -115,6 +115,7 @@ func (a *Agent) assemble() {
 	}
 	a.imageOwners = a.newImageOwners()
 	a.guard = a.newStartGuard()
+	a.guestwatch = a.newGuestWatch()
 	a.readmit = a.newReadmit()
 	a.keyring = a.newKeyring()
 	a.report = a.newReport()

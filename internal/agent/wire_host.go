@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/host/guestwatch"
 	"github.com/haven-ha/haven/internal/agent/host/imageowner"
 	"github.com/haven-ha/haven/internal/agent/host/keyring"
 	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
@@ -11,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/report"
 	"github.com/haven-ha/haven/internal/agent/host/startguard"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -46,6 +48,24 @@ func (a *Agent) newStartGuard() *startguard.Guard {
 		Inventory: a.vmWatcher, Orders: a.vms.Orders, Peers: a.peers, Throttle: a.logThrottle,
 		Master: a.consensus.Master, Publish: a.notices.Publish,
 		Audit: func(act ledger.Act) error { return a.operator.Audit.RecordLater(act) },
+	})
+}
+
+func (a *Agent) newGuestWatch() *guestwatch.Watcher {
+	return guestwatch.New(guestwatch.Deps{
+		Boot: a.d.Boot, Log: a.log, Observer: a.hyp.GuestObserver,
+		Inventory: func() haven.Inventory {
+			inv, _, _, _ := a.vmWatcher.Get()
+			return inv
+		},
+		AskMaster: func(ctx context.Context, q peer.GuestRecordsRequest) (peer.GuestRecords, error) {
+			master, known := a.consensus.Master()
+			if !known {
+				return peer.GuestRecords{}, haven.ErrNotMaster
+			}
+			return a.peers.GuestRecords.Call(ctx, master, q)
+		},
+		ReportSoon: func() { a.report.ReportSoon() },
 	})
 }
 
@@ -91,7 +111,7 @@ func (a *Agent) newReport() *report.Reporter {
 		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.vmWatcher, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
 		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
 		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,
-		Revoked: a.revoked, UnsquashedMounts: a.imageOwners.Unsquashed,
+		Revoked: a.revoked, UnsquashedMounts: a.imageOwners.Unsquashed, Guests: a.guestwatch,
 		Guard: a.guard, Paths: a.paths, Orders: a.vms.Orders, SelfFence: a.selffence, Transition: a.transition, Settings: a.settings,
 	})
 }

@@ -61,6 +61,7 @@ var rawFields = []struct {
 			"agent/watch/detect/disklist.go", "recovery/cut_coverage.go", "recovery/failover/drill/drill.go",
 			"recovery/incident_takeover.go", "recovery/lease_coverage.go", "recovery/predict_routers.go",
 			"recovery/revise.go", "recovery/takeover/unlisted.go",
+			"recovery/guest_records.go",
 			// A silent host may still have its VMs, and use their disks and their memory.
 			"recovery/claims_memory.go", "recovery/claims_silent.go", "recovery/drain.go", "recovery/location.go",
 			"recovery/location_duplicates.go", "recovery/location_stale_copy.go", "recovery/migration.go",

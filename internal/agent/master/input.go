@@ -103,6 +103,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.HostResult, rep *eviden
 		v.Trials = trialResults(rep.Trials)
 		v.Addresses = rep.Setup.Addresses
 		v.HungGuests = rep.HungGuests
+		v.Guests = rep.Guests
 		v.RawInventory = rep.LastInventory
 		v.Load = rep.Load
 		v.RefusalReason = rep.WhyRefusesOrders

@@ -37,6 +37,8 @@ type Term struct {
 	lockTests lockTests
 	// networks says where the guests' networks work.
 	networks atomic.Pointer[guestnet.State]
+	// absentSenders is the latest result of recovery.AbsentSenders.
+	absentSenders absentSenders
 	// leaseObstacles is the latest result of recovery.LeaseObstacles. It is nil before the first, and while
 	// fencing.lease is off.
 	leaseObstacles atomic.Pointer[map[haven.HostID]string]

@@ -75,6 +75,7 @@ type Calls struct {
 	Claim              *Endpoint[ClaimRequest, ClaimAnswer]
 	CheckMemory        *Endpoint[MemoryRequest, ClaimAnswer]
 	Guard              *Endpoint[GuardReport, GuardList]
+	GuestRecords       *Endpoint[GuestRecordsRequest, GuestRecords]
 
 	// The master to a host. A migration's source also calls FinishMigration.
 	Inventory        *Endpoint[uint64, haven.Inventory]
@@ -163,6 +164,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.ForeignImages = add[ImageQuery, ForeignImages](c, "POST "+PathForeignImages, MaxOrderBytes, large, lenient)
 	c.CheckMemory = add[MemoryRequest, ClaimAnswer](c, "POST "+PathMemory, small, small, strict)
 	c.Guard = add[GuardReport, GuardList](c, "POST "+PathGuard, small, large, lenient)
+	c.GuestRecords = add[GuestRecordsRequest, GuestRecords](c, "POST "+PathGuestRecords, MaxOrderBytes, MaxReportBytes, lenient)
 
 	c.addMastersCalls()
 

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
+	"github.com/haven-ha/haven/internal/hostinfo/gueststatus"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
 )
 
@@ -55,6 +56,10 @@ type Report struct {
 	Ready []VMReady `json:"ready,omitempty"`
 	// Trials holds the results of Ack.Trials, sorted.
 	Trials []TrialResult `json:"trials,omitempty"`
+	// GuestsSHA is the digest of what the host sees of its guests, or empty if that is nothing. SentGuests is sorted by
+	// VM, and is sent like Inventory.
+	GuestsSHA  string               `json:"guests_sha,omitempty"`
+	SentGuests []gueststatus.Report `json:"guests,omitempty"`
 	// DiskFaults are the disks of VMs here whose requests keep failing, sorted by VM.
 	DiskFaults []haven.DiskFault `json:"disk_faults,omitempty"`
 	// HungGuests are VMs that run here while their guests hang.
@@ -258,7 +263,7 @@ type Ack struct {
 	Rejected   string `json:"rejected,omitempty"`
 	// NameContested means that another machine may be running under this name. The agent pauses its heartbeats.
 	NameContested bool `json:"contested,omitempty"`
-	// WantInventory requests the inventory and the host's capabilities in the next report.
+	// WantInventory requests the inventory, the host's capabilities and its guests in the next report.
 	WantInventory bool `json:"want_inventory,omitempty"`
 	// Protected lists the protected VMs that are defined on the host. SetAside lists those whose
 	// definitions the host must set aside, because they run elsewhere.

@@ -14,6 +14,8 @@ type Baseline struct {
 	Sends bool `json:"sends,omitempty"`
 	// Flows are sorted by interface and family. A guest that nobody talks to has none.
 	Flows []Flow `json:"flows,omitempty"`
+	// OneWay has the paths on which it sends without answers even when all is well, as with syslog over UDP.
+	OneWay []Path `json:"one_way,omitempty"`
 }
 
 // Flow is unicast IP that steadily reaches one interface from beyond the host.
@@ -34,7 +36,8 @@ func (b Baseline) IsZero() bool { return b.Equal(Baseline{}) }
 
 // Equal reports whether two baselines have the same content.
 func (b Baseline) Equal(o Baseline) bool {
-	return b.Sends == o.Sends && slices.Equal(b.MACs, o.MACs) && slices.EqualFunc(b.Flows, o.Flows, Flow.equal)
+	sameFlows := slices.EqualFunc(b.Flows, o.Flows, Flow.equal)
+	return sameFlows && b.Sends == o.Sends && slices.Equal(b.MACs, o.MACs) && slices.Equal(b.OneWay, o.OneWay)
 }
 
 func (f Flow) equal(o Flow) bool {

@@ -57,7 +57,7 @@ type Status struct {
 	Detail string `json:"detail,omitempty"`
 	// Fix is a command that repairs the fault when it is run on the VM's host, if one is known.
 	Fix string `json:"fix,omitempty"`
-	// Path is the path on which the traffic has stopped. It is set only if Reason is CutOff.
+	// Path is the path on which the traffic has stopped. It is set only if Reason is CutOff or Detached.
 	Path Path `json:"path,omitzero"`
 }
 
@@ -73,5 +73,16 @@ const (
 // Path is one version of IP on one network. A firewall can drop one version and pass the other.
 type Path struct {
 	Network haven.GuestNetwork `json:"network"`
-	Family  Family             `json:"family"`
+	// Family is empty in the path of a detached interface, which has lost both versions.
+	Family Family `json:"family"`
+}
+
+func unknown(why string) Status { return Status{Detail: why} }
+
+func fails(reason Reason, detail string) Status {
+	return Status{State: NotWorking, Reason: reason, Detail: detail}
+}
+
+func cutOff(path Path, detail string) Status {
+	return Status{State: NotWorking, Reason: CutOff, Detail: detail, Path: path}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/hostinfo/gueststatus"
 	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
 )
@@ -23,6 +24,8 @@ type HostReport struct {
 	running         []haven.VMID           // of LastInventory
 	Capabilities    haven.HostCapabilities // also not repeated in every report
 	capabilitiesSHA string
+	Guests          []gueststatus.Report // likewise; empty unless the store has those of the latest report
+	guestsSHA       string
 	usageAt         time.Time             // when Usage arrived
 	dropouts        map[string]dropoutRun // by store
 	acknowledged    *ProtectedList        // the latest list that this boot is known to have received, or nil
@@ -43,9 +46,9 @@ func (r *HostReport) CurrentInventory(maxAge time.Duration) haven.Inventory {
 // reportGap is the longest time between two reports of a host that has not been away.
 const reportGap = 5 * time.Second
 
-// AddReport stores a host's report. A report may omit an unchanged inventory or unchanged
-// capabilities, and carry only their fingerprints. The first result is true if the store has the
-// data for both fingerprints. The second is true if the report needs the master's attention, and
+// AddReport stores a host's report. A report may omit the inventory, the capabilities or the guests if they
+// are unchanged, and carry only their fingerprints. The first result is true if the store has the
+// data for all fingerprints. The second is true if the report needs the master's attention, and
 // false if it only shows that the host is still alive.
 func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	e.mu.Lock()
@@ -81,6 +84,7 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	if r.SentCapabilities != nil {
 		h.Capabilities, h.capabilitiesSHA = *r.SentCapabilities, r.CapabilitiesSHA
 	}
+	h.keepGuests(old)
 	if sent, ok := e.protected[r.Host]; ok && sent.SHA == r.ProtectedSHA {
 		h.acknowledged = new(sent)
 	} else if old != nil && old.Boot == r.Boot {
@@ -93,8 +97,19 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	}
 	h.countDropouts(old)
 	e.reports[r.Host] = h
-	known = h.inventorySHA == r.InventorySHA && h.capabilitiesSHA == r.CapabilitiesSHA
+	known = h.inventorySHA == r.InventorySHA && h.capabilitiesSHA == r.CapabilitiesSHA && h.guestsSHA == r.GuestsSHA
 	return known, news || !known
+}
+
+// keepGuests takes the guests from the report or, if they are unchanged, from the previous one, which may be nil.
+func (r *HostReport) keepGuests(old *HostReport) {
+	switch {
+	case len(r.SentGuests) > 0:
+		r.Guests, r.guestsSHA = r.SentGuests, r.GuestsSHA
+	case old != nil && old.guestsSHA == r.GuestsSHA:
+		r.Guests, r.guestsSHA = old.Guests, old.guestsSHA
+	}
+	r.SentGuests = nil
 }
 
 // TakenForUnprotected returns the host's running VMs that are missing from the latest list of protected VMs which it
@@ -117,7 +132,7 @@ func hasNews(old *HostReport, r *peer.Report) bool {
 		return true
 	case old.Leaving != r.Leaving, old.WhyRefusesOrders != r.WhyRefusesOrders: // The host's availability has changed.
 		return true
-	case !slices.Equal(old.Orders, r.Orders):
+	case !slices.Equal(old.Orders, r.Orders), old.guestsSHA != r.GuestsSHA:
 		return true
 	case !slices.Equal(old.StoppedByResponse, r.StoppedByResponse), !slices.Equal(old.HungGuests, r.HungGuests):
 		return true

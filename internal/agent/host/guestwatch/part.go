@@ -4,8 +4,12 @@ package guestwatch
 
 import (
 	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/hostinfo/gueststatus"
 )
 
@@ -18,3 +22,33 @@ type Observer interface {
 	// Close stops watching all VMs.
 	Close() error
 }
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Boot haven.BootID
+	Log  *slog.Logger
+	// Observer is nil on a witness, where Run is not called.
+	Observer Observer
+
+	// Inventory returns the host's latest inventory.
+	Inventory func() haven.Inventory
+	// AskMaster calls the master. Only voters have a copy of the ledger.
+	AskMaster  func(context.Context, peer.GuestRecordsRequest) (peer.GuestRecords, error)
+	ReportSoon func()
+}
+
+// Watcher samples this host's guests, and keeps the latest reports.
+type Watcher struct {
+	d      *Deps
+	latest atomic.Pointer[round]
+
+	// Only Run uses these.
+	guests map[haven.VMID]*guest // the active VMs
+	// listedAt is the time of the latest round with a complete inventory.
+	listedAt time.Time
+	// records is the master's latest answer with content.
+	records peer.GuestRecords
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Watcher { return &Watcher{d: &d, guests: map[haven.VMID]*guest{}} }

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/paths"
 	"github.com/haven-ha/haven/internal/agent/core/revoked"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
+	"github.com/haven-ha/haven/internal/agent/host/guestwatch"
 	"github.com/haven-ha/haven/internal/agent/host/startguard"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/agent/watch/detect"
@@ -74,6 +75,7 @@ type Deps struct {
 	DataDisk     *datadisk.Monitor
 	Definitions  *vms.Definitions
 	Guard        *startguard.Guard
+	Guests       *guestwatch.Watcher
 	Detector     *detect.Loop
 	Health       *vms.Health
 	Heartbeats   *heartbeat.Stores

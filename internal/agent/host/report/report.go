@@ -76,15 +76,16 @@ func (rp *Reporter) Run(ctx context.Context) {
 	}
 }
 
-// reportLoop holds the state of the report loop. It sends the inventory and the host's capabilities only
+// reportLoop holds the state of the report loop. It sends the inventory, the host's capabilities and its guests only
 // when they have changed.
 type reportLoop struct {
 	rp   *Reporter
 	line masterLine
-	// sentTo is the master that has received the inventory and the capabilities with the fingerprints sentSHA
-	// and sentCapabilities. It is empty if they must be sent again.
+	// sentTo is the master that has received the inventory, the capabilities and the guests with the fingerprints
+	// sentSHA, sentCapabilities and sentGuests. It is empty if they must be sent again.
 	sentTo                    haven.HostID
 	sentSHA, sentCapabilities string
+	sentGuests                string
 	sentUsage                 *usage.Report
 	protected                 evidence.ProtectedList // of the last answer
 	// began is the time since boot just before the last report was built, and sentWatchdog the watchdog state in that report.
@@ -128,6 +129,9 @@ func (r *reportLoop) send(ctx context.Context, master haven.HostID) (peer.Ack, e
 	if r.sentTo == master && r.sentCapabilities == rep.CapabilitiesSHA {
 		rep.SentCapabilities = nil
 	}
+	if r.sentTo == master && r.sentGuests == rep.GuestsSHA {
+		rep.SentGuests = nil
+	}
 	rep.ProtectedSHA = r.protected.SHA
 	used := r.rp.d.Inventory.Usage()
 	if r.sentTo != master || r.sentUsage != used {
@@ -140,7 +144,11 @@ func (r *reportLoop) send(ctx context.Context, master haven.HostID) (peer.Ack, e
 		}
 		return peer.Ack{}, err
 	}
-	r.sentTo, r.sentSHA, r.sentCapabilities, r.sentUsage = master, rep.InventorySHA, rep.CapabilitiesSHA, used
+	r.sentTo = master
+	r.sentSHA = rep.InventorySHA
+	r.sentCapabilities = rep.CapabilitiesSHA
+	r.sentGuests = rep.GuestsSHA
+	r.sentUsage = used
 	if ack.ProtectedSHA != "" && ack.ProtectedSHA == r.protected.SHA {
 		ack.Protected = r.protected.VMs
 	}
@@ -178,7 +186,7 @@ func (rp *Reporter) deliver(ctx context.Context, master haven.HostID, rep *peer.
 	return ack, err
 }
 
-// makeReport returns a report with the inventory and the capabilities, which replaces all that the master has.
+// makeReport returns a report with the inventory, the capabilities and the guests, which replaces all that the master has.
 func (rp *Reporter) makeReport() *peer.Report {
 	orders, _ := rp.d.Orders.Reports()
 	load, loadWhy := rp.d.Inventory.CurrentLoad()
@@ -201,6 +209,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.Ready = rp.d.Health.Conditions.Report(time.Now(), rp.d.Inventory.RunningSince)
 	rep.Trials = rp.d.Health.Trials.Report(rp.d.Inventory.RunningSince)
 	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
+	rep.SentGuests, rep.GuestsSHA = rp.d.Guests.Reports()
 	rep.DiskFaults = rp.d.DiskFaults()
 	rp.assignNumber(rep)
 	// Read after the inventory, so that a VM which is missing there is already known as stopped.
