@@ -97,7 +97,7 @@ func (f *flow) receive(now time.Time, sender string) {
 	}
 	f.extendRuns()
 	f.senders.add(sender)
-	goesOn := f.attempts.armed && f.inUse && f.silence < patience(f.gap) && !f.attempts.alarmed
+	goesOn := f.attempts.armed && f.inUse && !f.attempts.alarmed
 	steady := f.learn()
 	f.attempts.restart(steady || goesOn)
 

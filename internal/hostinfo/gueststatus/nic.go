@@ -94,6 +94,15 @@ func (n *nic) adopt(known Baseline, verifying, armed bool) {
 	}
 }
 
+// arm lets the guest's attempts raise an alarm for each flow of the baseline that has returned after a move.
+func (n *nic) arm() {
+	for _, f := range n.paths {
+		if f.inUse && f.heard() {
+			f.attempts.armed = true
+		}
+	}
+}
+
 // reboot records a reset of the guest, which explains a silence that begins with it.
 func (n *nic) reboot() {
 	n.sinceFirstFrame = 0
@@ -105,7 +114,7 @@ func (n *nic) reboot() {
 	}
 }
 
-// excuseSilence records that the guest's network is down, so that a pause in its traffic is not a usual one.
+// excuseSilence keeps the present pause of its flows, which has a known cause, from counting as a usual one.
 func (n *nic) excuseSilence() {
 	for _, f := range n.paths {
 		if f.silence > 0 {

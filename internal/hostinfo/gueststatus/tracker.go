@@ -196,16 +196,12 @@ func (t *Tracker) reboot() {
 // addTraffic records the frames of a sample. elapsed is 0 if their absence proves nothing.
 func (t *Tracker) addTraffic(now time.Time, elapsed time.Duration, in Input) {
 	verifying := t.isVerifying(in.Record)
-	quiet := quietSample{keep: verifying || in.Record.NetworkDown, absentVMs: in.AbsentSenders}
-	// Unless the guest boots, it has had the ledger's flows until the watch began.
-	hadFlows := t.foundRunning
-	if verifying {
-		hadFlows = in.Record.Move == Migrated && !t.boot.afterReset
-	}
+	// A guest's DHCP exchange may end the verification of its restart long before its services are back.
+	booting := in.Record.Move == Restarted && !t.foundRunning && !t.boot.afterReset
 	var anyWatched time.Duration
 	sent := false
 	for _, n := range t.nics {
-		n.adopt(in.Record.Baseline, verifying, hadFlows)
+		n.adopt(in.Record.Baseline, verifying, t.foundRunning && !verifying)
 		seen := n.in(in.Sample)
 		if !seen.Watched {
 			continue
@@ -214,10 +210,11 @@ func (t *Tracker) addTraffic(now time.Time, elapsed time.Duration, in Input) {
 		if seen.Attached == haven.No {
 			watched = 0
 		}
-		if in.Record.NetworkDown {
+		silenceHasCause := in.Record.NetworkDown || (booting && n.sinceFirstFrame < bootAllowance+minPatience)
+		if silenceHasCause {
 			n.excuseSilence()
 		}
-		quiet.hostMACs = seen.HostMACs
+		quiet := quietSample{keep: verifying || silenceHasCause, absentVMs: in.AbsentSenders, hostMACs: seen.HostMACs}
 		n.addTraffic(now, watched, seen.Traffic, quiet)
 		if t.boot.hasSent {
 			n.sinceFirstFrame += watched

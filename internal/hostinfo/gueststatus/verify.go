@@ -74,6 +74,12 @@ func (t *Tracker) verify(r Record, fault Status) Status {
 	default:
 		outcome := t.compareFlows(r)
 		v.outcome = cmp.Or(outcome, v.outcome)
+		// After an alarm, the traffic may be only an operator's ping.
+		if outcome.Result == ResultWorks && previous.Result == "" {
+			for _, n := range t.nics {
+				n.arm()
+			}
+		}
 		return t.cutOffStatus(outcome)
 	}
 	return Status{}

@@ -219,9 +219,34 @@ func TestRestartBetweenTwoSamplesForgetsTheTraffic(t *testing.T) {
 }
 
 func TestGuestIsWatchedInPlaceRightAfterItsVerification(t *testing.T) {
-	h := busyHost(t, pinged)
+	for _, how := range []Move{Migrated, Restarted} {
+		h := busyHost(t, pinged)
+		h.move(how)
+		h.until(decided, pinged)
+		wantBetween(t, "the alarm", h.until(alarm, syslog), time.Minute, 80*time.Second)
+		h.wantResult(ResultWorks, Path{})
+	}
+}
+
+func TestOnePingEndsAFalseAlarmOfAGuestThatAlsoLogs(t *testing.T) {
+	h := busyHost(t, pinged, syslog)
 	h.move(Migrated)
-	h.until(decided, pinged)
-	wantBetween(t, "the alarm", h.until(alarm, syslog), time.Minute, 80*time.Second)
+	h.until(alarm, syslog)
+	h.run(time.Hour, syslog, atSeconds([]int{10}, talks(IPv4, laptop)))
+	h.wantStatus(Unknown, "")
+	h.wantAlarms(1)
+}
+
+func TestBaselineOutlastsTheTimeBetweenDHCPAndTheServices(t *testing.T) {
+	h := busyHost(t, pinged)
+	h.move(Restarted)
+	h.run(time.Hour, atSeconds([]int{20}, pinged), after(110*time.Second, pinged))
 	h.wantResult(ResultWorks, Path{})
+	if h.commits != 0 {
+		t.Errorf("the baseline has changed %d times, to %+v", h.commits, h.record.Baseline)
+	}
+
+	h.move(Restarted)
+	h.run(2*time.Minute+SampleInterval, atSeconds([]int{20}, pinged))
+	h.wantGap(0)
 }
