@@ -113,7 +113,7 @@ func (o Options) withDefaults() Options {
 }
 
 // MostStarts is what remains of libvirtd's 20 max_workers after the 13 connections for inventory,
-// jobs, probes, slow queries, storage pools and migrations. The two for guest agents are not counted:
+// jobs, probes, slow queries, storage pools and migrations. Those for guest agents and pings are not counted:
 // they delay a call only while all those connections are busy too.
 const MostStarts = 7
 
@@ -132,6 +132,7 @@ type Client struct {
 	// pendingStatsDomain is the domain that has not answered a query of DiskRequests, or nil.
 	pendingStatsDomain atomic.Pointer[lv.Domain]
 	diskErrors         diskErrorLog
+	resets             resetLog
 	panics             panicLog
 
 	inventory, jobs, probe, control *pool
@@ -139,6 +140,8 @@ type Client struct {
 	slowCalls *pool
 	// guestAgentConns is for calls that a guest answers, and so can block at will.
 	guestAgentConns *pool
+	// pings is for the calls that test whether a QEMU answers.
+	pings *pool
 	// migrationConns has one connection for each migration, for its whole duration. migrationControlConns is for querying and
 	// aborting migrations, and for snapshot and checkpoint metadata.
 	migrationConns, migrationControlConns *pool
@@ -155,6 +158,7 @@ type Client struct {
 	pendingJobQueries      map[lv.UUID]struct{}         // pending job queries of the inventory
 	defs                   map[lv.UUID]cachedDefinition // the inventory's cache of definitions
 	jobless                map[lv.UUID]stateFile        // state files at which domains were found to have no job
+	active                 map[haven.VMID]inventoried   // the active domains of the latest inventory
 	changeCount            int                          // counts the hints; definitions cached at a lower count are stale
 	caps                   capabilities
 	pendingGuestCalls      map[haven.VMID]struct{}   // guests with a pending request
@@ -189,6 +193,7 @@ func New(o Options) *Client {
 	c.control = newPool(base, "control", &c.opts, o.Starts, o.ControlHold)
 	c.slowCalls = newPool(base, "slow calls", &c.opts, 2, o.ReadHold)
 	c.guestAgentConns = newPool(base, "guest agents", &c.opts, 2, o.ReadHold)
+	c.pings = newPool(base, "pings", &c.opts, maxBlockedPings, o.ReadHold)
 	c.migrationConns = newPool(base, "migration", &c.opts, MostMigrations, moveHold)
 	c.migrationControlConns = newPool(base, "migration control", &c.opts, MostMigrations, o.ReadHold)
 	c.storage = newPool(base, "storage", &c.opts, storageCalls, storageHold)
@@ -205,7 +210,7 @@ const closeLimit = 5 * time.Second
 // for their goroutines. A start that is under way goes on inside libvirtd.
 func (c *Client) Close() {
 	c.cancel()
-	pools := []*pool{c.inventory, c.jobs, c.probe, c.control, c.slowCalls, c.guestAgentConns, c.migrationConns, c.migrationControlConns, c.storage}
+	pools := []*pool{c.inventory, c.jobs, c.probe, c.control, c.slowCalls, c.guestAgentConns, c.pings, c.migrationConns, c.migrationControlConns, c.storage}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -239,6 +244,9 @@ func (c *Client) signalChange() {
 // handleEvent turns an event into a hint. I/O errors and resets are only counted: they change no
 // inventory, and a guest can cause any number of them.
 func (c *Client) handleEvent(procedure uint32, body []byte) {
+	if procedure == procRebootEv {
+		c.resets.record(time.Now(), body)
+	}
 	if procedure == procIOErrorEv || procedure == procRebootEv {
 		c.diskErrors.record(procedure, body)
 		return
@@ -275,7 +283,7 @@ func (c *Client) Run(ctx context.Context) {
 	}
 }
 
-// registerEvents asks for the events that change an inventory, and for those of TakeDiskErrors.
+// registerEvents asks for the events that change an inventory, and for those of TakeDiskErrors and TakeResets.
 func registerEvents(l *lv.Libvirt) error {
 	if _, err := l.ConnectDomainEventCallbackRegisterAny(int32(lv.DomainEventIDLifecycle), nil); err != nil {
 		return err

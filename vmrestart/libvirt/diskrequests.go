@@ -22,7 +22,7 @@ func (c *Client) AttachedDisks(ctx context.Context, id haven.VMID) (haven.Attach
 		if err != nil || d.ID == -1 {
 			return none, err
 		}
-		xml, err := l.DomainGetXMLDesc(d, 0)
+		xml, err := readDomainXML(l, d, 0)
 		if err != nil {
 			return none, err
 		}
@@ -84,6 +84,6 @@ func (c *Client) DiskRequests(ctx context.Context, id haven.VMID, target string)
 
 // monitorBusy reports whether a call to the domain's QEMU would have to wait. It does not call QEMU.
 func monitorBusy(l *lv.Libvirt, d lv.Domain) (bool, error) {
-	state, _, _, err := l.DomainGetControlInfo(d, 0)
-	return err == nil && state != uint32(lv.DomainControlOk), err
+	state, err := readMonitorState(l, d)
+	return err == nil && state.control != lv.DomainControlOk, err
 }

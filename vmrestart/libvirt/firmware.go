@@ -25,7 +25,7 @@ func (c *Client) FirmwarePaths(ctx context.Context, xml []byte) (nvram, tpmDir s
 		d, err := LookupDomain(l, p.ID)
 		live := ""
 		if err == nil && d.ID > 0 {
-			live, err = l.DomainGetXMLDesc(d, 0)
+			live, err = readDomainXML(l, d, 0)
 		}
 		if lv.IsNotFound(err) || (err == nil && live == "") {
 			return string(xml), nil

@@ -124,7 +124,7 @@ func guestAddresses(found []lv.DomainInterface) (all []netip.Addr) {
 // neighbours returns the addresses of a VM's network cards from the host's ARP table. libvirt can do
 // that too, but version 9.0 fails on newer kernels ("wrong nlmsg len").
 func (c *Client) neighbours(l *lv.Libvirt, d lv.Domain) ([]netip.Addr, error) {
-	xml, err := l.DomainGetXMLDesc(d, 0)
+	xml, err := readDomainXML(l, d, 0)
 	if err != nil {
 		return nil, err
 	}

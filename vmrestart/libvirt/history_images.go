@@ -33,7 +33,7 @@ type imageAddress struct {
 }
 
 func readChains(l *lv.Libvirt, d lv.Domain) ([]chainXML, error) {
-	text, err := l.DomainGetXMLDesc(d, 0)
+	text, err := readDomainXML(l, d, 0)
 	if err != nil {
 		return nil, err
 	}

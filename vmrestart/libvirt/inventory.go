@@ -46,6 +46,8 @@ type cachedDefinition struct {
 	// domainID and state are the domain's ID and state file when it was read, if it was active.
 	domainID int32
 	state    stateFile
+	// interfaces are those of the run with domainID.
+	interfaces cachedInterfaces
 }
 
 // Inventory lists all of libvirtd's domains and all VM processes, as read after the call began. It is
@@ -156,6 +158,7 @@ func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, er
 		}
 		vms = append(vms, vm)
 	}
+	c.noteActiveDomains(all, vms)
 	slices.SortFunc(vms, func(a, b haven.VMInfo) int { return cmp.Compare(a.ID, b.ID) })
 	return vms, nil
 }
@@ -264,7 +267,12 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 	redefined := def.persistent != vm.Persistent || !def.fileModified.Equal(stored)
 	liveStateChanged := def.domainID != d.ID || def.state != state
 	outdated := hadEvent || redefined || liveStateChanged
-	if !ok || outdated || time.Since(def.readAt) > age {
+	needsRead := !ok || outdated || time.Since(def.readAt) > age
+	// While a call waits for a hung QEMU, no other can change the domain, and libvirt may not show its definition.
+	if needsRead && ok && !redefined && !liveStateChanged && monitorStuck(l, d) {
+		needsRead = false
+	}
+	if needsRead {
 		source, err := c.readSource(l, d, vm.Persistent)
 		if err != nil && !FromLibvirt(err) && !errors.Is(err, ErrFailed) {
 			return fmt.Errorf("read definition of %s: %w", d.Name, err)
@@ -280,6 +288,7 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 		}
 		def.source, def.persistent = source.SHA, vm.Persistent
 		def.copying = len(source.Mirrors) > 0
+		def.interfaces = def.interfaces.updated(source)
 		def.changeCount, def.readAt, def.fileModified, def.domainID, def.state = from, time.Now(), stored, d.ID, state
 		c.mu.Lock()
 		c.defs[d.UUID] = def

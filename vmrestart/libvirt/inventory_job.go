@@ -82,6 +82,9 @@ func (c *Client) jobOf(ctx context.Context, d lv.Domain) (lv.DomainJobOperation,
 }
 
 func jobOperation(l *lv.Libvirt, d lv.Domain) (lv.DomainJobOperation, error) {
+	if monitorStuck(l, d) {
+		return noJob, nil // The query would wait behind the stuck call, which is not part of a job.
+	}
 	kind, params, err := l.DomainGetJobStats(d, 0)
 	var le lv.Error
 	switch {

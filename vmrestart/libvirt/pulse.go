@@ -41,7 +41,7 @@ func (c *Client) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error
 		if err != nil {
 			return "", err
 		}
-		return l.DomainGetXMLDesc(d, 0)
+		return readDomainXML(l, d, 0)
 	})
 	if xmlErr != nil {
 		return haven.Unknown, WrapCallError(op, xmlErr)

@@ -25,7 +25,7 @@ func (c *Client) ActiveDefinition(ctx context.Context, id haven.VMID) (*libvirtx
 		if err != nil || d.ID < 0 {
 			return "", err
 		}
-		return l.DomainGetXMLDesc(d, 0)
+		return readDomainXML(l, d, 0)
 	})
 	if lv.IsNotFound(err) || (err == nil && text == "") {
 		return nil, nil
@@ -49,7 +49,7 @@ func (c *Client) MigratableDefinition(ctx context.Context, id haven.VMID) (strin
 		if err != nil {
 			return "", err
 		}
-		return l.DomainGetXMLDesc(d, lv.DomainXMLMigratable)
+		return readDomainXML(l, d, lv.DomainXMLMigratable)
 	})
 	return xml, WrapCallError(op, err)
 }

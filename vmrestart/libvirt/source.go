@@ -23,6 +23,8 @@ type Source struct {
 	BackupFiles []string
 	// Mirrors are its running block copies.
 	Mirrors []Mirror
+	// full and migratable are the two forms of its live definition. They are empty if it is not active.
+	full, migratable string
 }
 
 // Source reads a VM's definitions. They hold its console passwords, if it has any.
@@ -46,22 +48,23 @@ func (c *Client) Source(ctx context.Context, id haven.VMID) (Source, error) {
 // It merges the definitions of transient domains too: after an undefine, libvirt goes on
 // returning the removed definition as the inactive one, whatever happens to the disks.
 func (c *Client) readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Source, err error) {
-	stored, err := l.DomainGetXMLDesc(d, definitionFlags)
+	stored, err := readDomainXML(l, d, definitionFlags)
 	if s.XML = []byte(stored); persistent {
 		s.Stored = s.XML
 	}
 	if err != nil || d.ID == -1 {
 		return s, err
 	}
-	live, err := l.DomainGetXMLDesc(d, liveFlags)
+	live, err := readDomainXML(l, d, liveFlags)
 	if err != nil {
 		return s, err
 	}
 	// The migratable form lacks block jobs, and the backing files that libvirt found in headers.
-	full, err := l.DomainGetXMLDesc(d, 0)
+	full, err := readDomainXML(l, d, 0)
 	if err != nil {
 		return s, err
 	}
+	s.full, s.migratable = full, live
 	var chains []Drive
 	merged, err := mergeLiveDevices(stored, live)
 	if err == nil {
