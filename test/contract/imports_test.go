@@ -63,7 +63,7 @@ var owners = map[string][]string{
 	"github.com/ceph/go-ceph":                       {"storagebeat/rados"}, // with the tag ceph
 	"github.com/coreos/go-systemd/v22/daemon":       {"internal/daemon/service"},
 	"github.com/godbus/dbus/v5":                     {"internal/sys/logind"},
-	"github.com/cilium/ebpf":                        {"internal/sys/nfsgate"},
+	"github.com/cilium/ebpf":                        {"internal/sys/nfsgate", "internal/hostinfo/guestobserver"},
 	"github.com/vishvananda/netlink":                {"internal/sys/nfsgate"},
 	"github.com/gosnmp/gosnmp":                      {"internal/notify/snmp"},
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog", "test/scenarios"},
@@ -71,7 +71,7 @@ var owners = map[string][]string{
 	"golang.org/x/term":                             {"internal/cli", "cmd/havend"},
 	"golang.org/x/text":                             {"internal/sys/fileform"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
-	"golang.org/x/sys/unix":                         {"internal/netx/ether", "internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/sys/imagelock", "internal/sys/localnet", "internal/sys/nfsgate", "internal/daemon/hook", "internal/daemon/lease", "internal/agent/host/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/operator/diagnose", "internal/agent/host/keyring", "internal/daemon/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"golang.org/x/sys/unix":                         {"internal/netx/ether", "internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/sys/imagelock", "internal/sys/localnet", "internal/sys/nfsgate", "internal/hostinfo/guestobserver", "internal/daemon/hook", "internal/daemon/lease", "internal/agent/host/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/operator/diagnose", "internal/agent/host/keyring", "internal/daemon/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {"internal/testkit/property"},
 	"github.com/anishathalye/porcupine":  {"internal/testkit/sim"},

@@ -37,9 +37,7 @@ type attachment struct {
 
 func (g *guestNetworks) Read(ctx context.Context, networks []haven.GuestNetwork) []uplink.Result {
 	g.resolve(ctx, networks)
-	reader := uplink.Reader{Dir: "/sys/class/net", OpenVSwitch: func(ctx context.Context) (net.Conn, error) {
-		return netx.Real{}.DialContext(ctx, "unix", uplink.OpenVSwitchSocket)
-	}}
+	reader := uplink.Reader{Dir: "/sys/class/net", OpenVSwitch: dialOpenVSwitch}
 	all := make([]uplink.Result, len(networks))
 	for i, n := range networks {
 		switch a := g.known[n]; {
@@ -54,6 +52,10 @@ func (g *guestNetworks) Read(ctx context.Context, networks []haven.GuestNetwork)
 		}
 	}
 	return all
+}
+
+func dialOpenVSwitch(ctx context.Context) (net.Conn, error) {
+	return netx.Real{}.DialContext(ctx, "unix", uplink.OpenVSwitchSocket)
 }
 
 // resolve finds the devices of the networks. While libvirt does not answer, its last answers stay valid.

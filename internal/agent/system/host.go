@@ -30,6 +30,7 @@ import (
 	"github.com/haven-ha/haven/internal/explain/flight"
 	"github.com/haven-ha/haven/internal/hostinfo/departures"
 	"github.com/haven-ha/haven/internal/hostinfo/diskhealth"
+	"github.com/haven-ha/haven/internal/hostinfo/guestobserver"
 	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/netx"
@@ -269,6 +270,7 @@ func (r Real) openHypervisor(d *agent.Deps, disks realDisks, closers *[]func() e
 	*closers = append(*closers, storage.Close)
 	h.Storage = storagewatch.New(storage, d.Live.IOTimeout)
 	h.GuestNetworks = &guestNetworks{virt: virt}
+	h.GuestObserver = guestobserver.New(virt, dialOpenVSwitch, r.Log)
 	r.openVMParts(d, hyp, disks)
 	r.openGuard(d, virt, closers)
 	h.Revisions = revision.Host{ID: r.Host, Hypervisor: hyp, Images: disks, Needs: h.Needs, WritableDisks: h.WritableDisks, Uptime: d.Boottime, Log: r.Log}

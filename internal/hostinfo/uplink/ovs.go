@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
 	"github.com/haven-ha/haven/internal/plain"
 )
@@ -122,6 +123,19 @@ func (r *Reader) isOVSBridge(ctx context.Context, name string) bool {
 	}
 	_, found := r.ovs[name]
 	return found
+}
+
+// HasOVSPort reports whether Open vSwitch has a bridge with a device among its ports. The result is unknown if its
+// database cannot be read.
+func (r *Reader) HasOVSPort(ctx context.Context, bridge, device string) haven.Tri {
+	isDevice := func(row ovsRow) bool { return row.text("name") == device }
+	switch {
+	case r.isOVSBridge(ctx, bridge) && slices.ContainsFunc(r.ovs[bridge].interfaces, isDevice):
+		return haven.Yes
+	case r.ovsErr != nil:
+		return haven.Unknown
+	}
+	return haven.No
 }
 
 // readVirtualDevice reads a device about which the kernel shows nothing. It may be a bridge of Open vSwitch.
