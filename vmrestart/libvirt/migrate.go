@@ -199,6 +199,8 @@ type Progress struct {
 	Pass int
 	// Throttle is the percentage of its CPU time that QEMU takes from the guest.
 	Throttle int
+	// GuestStopped is set if the guest is paused or asleep.
+	GuestStopped bool
 }
 
 // MigrationProgress says how far the migration of a VM away from this host is. It
@@ -222,9 +224,14 @@ func (c *Client) MigrationProgress(ctx context.Context, id haven.VMID) (Progress
 		if numbers[lv.DomainJobOperationStr] != uint64(lv.DomainJobOperationStrMigrationOut) {
 			return Progress{}, &Error{Op: op, Kind: haven.ErrNotFound}
 		}
+		state, _, err := l.DomainGetState(d, 0)
+		if err != nil {
+			return Progress{}, err
+		}
 		return Progress{
 			Total: numbers[lv.DomainJobDataTotal], Done: numbers[lv.DomainJobDataProcessed], Remaining: numbers[lv.DomainJobDataRemaining],
 			Pass: int(numbers[lv.DomainJobMemoryIteration]), Throttle: int(numbers[lv.DomainJobAutoConvergeThrottle]),
+			GuestStopped: lv.DomainState(state) == lv.DomainPaused || lv.DomainState(state) == lv.DomainPmsuspended,
 		}, nil
 	})
 }

@@ -35,6 +35,8 @@ const (
 //
 // The caller closes connected when libvirt connects to o.To. Until then, the VM can still leave by
 // somebody else's migration.
+//
+// If the guest goes to sleep, the migration is cancelled with ErrGuestSlept.
 func (c *Client) MigrateAndHandOver(ctx context.Context, id haven.VMID, o MigrateOptions, connected <-chan struct{}, handOver func(resume bool)) error {
 	dep, err := c.watchDeparture(ctx, id)
 	if err != nil {
@@ -54,13 +56,20 @@ func (c *Client) MigrateAndHandOver(ctx context.Context, id haven.VMID, o Migrat
 			notify()
 		}
 	})
-	_, err = c.Migrate(ctx, id, o)
+	migrating, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watcher.Go(func() { c.cancelOnSleep(watching, id, dep.slept, cancel) })
+	_, err = c.Migrate(migrating, id, o)
 	stop()
 	if err == nil {
 		notify()
 		return nil
 	}
 	if !<-left {
+		if errors.Is(context.Cause(migrating), ErrGuestSlept) {
+			c.opts.Log.Info("the migration of a sleeping guest was cancelled", "vm", id, "error", err)
+			return ErrGuestSlept
+		}
 		return err
 	}
 	c.opts.Log.Warn("the VM was migrated, but libvirt has not finished its clean-up", "vm", id, "error", err)
@@ -92,7 +101,8 @@ func (c *Client) keepFilesUntilGone(ctx context.Context, id haven.VMID, files []
 type departure struct {
 	events *session
 	pause  pauseWatch
-	files  []string // see relabelledFiles
+	slept  chan struct{} // closed when the guest has gone to sleep
+	files  []string      // see relabelledFiles
 
 	process string   // QEMU's directory in /proc
 	log     *os.File // nil if the log or the process cannot be seen
@@ -102,7 +112,8 @@ type departure struct {
 func (c *Client) watchDeparture(ctx context.Context, id haven.VMID) (*departure, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.ConnectLimit)
 	defer cancel()
-	dep := &departure{}
+	dep := &departure{slept: make(chan struct{})}
+	dep.pause.onSleep = sync.OnceFunc(func() { close(dep.slept) })
 	var err error
 	if dep.events, err = c.opts.connect(ctx, c.opts.ConnectLimit, dep.pause.record); err != nil {
 		return nil, err

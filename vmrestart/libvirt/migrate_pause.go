@@ -23,6 +23,8 @@ type pauseWatch struct {
 	mu     sync.Mutex
 	paused bool
 	passes int // since the pause
+	// onSleep, if set, is called whenever the guest is found suspended to memory.
+	onSleep func()
 }
 
 // subscribe asks for the events of a domain. The connection must pass them to record.
@@ -36,7 +38,16 @@ func (w *pauseWatch) subscribe(l *lv.Libvirt, d lv.Domain) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.paused = w.paused || lv.DomainState(state) == lv.DomainPaused
+	if lv.DomainState(state) == lv.DomainPmsuspended {
+		w.noteSleep()
+	}
 	return err
+}
+
+func (w *pauseWatch) noteSleep() {
+	if w.onSleep != nil {
+		w.onSleep()
+	}
 }
 
 func (w *pauseWatch) record(procedure uint32, body []byte) {
@@ -57,6 +68,8 @@ func (w *pauseWatch) record(procedure uint32, body []byte) {
 		w.paused, w.passes = detail == lv.DomainEventSuspendedPaused || detail == lv.DomainEventSuspendedMigrated, 0
 	case event == lv.DomainEventResumed:
 		w.paused, w.passes = false, 0
+	case event == lv.DomainEventPmsuspended:
+		w.noteSleep()
 	}
 }
 

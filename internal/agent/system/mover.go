@@ -74,7 +74,7 @@ func (m *libvirtMover) Migrate(ctx context.Context, job transfer.Job) error {
 	if direct == nil {
 		m.recordTransport(job, nil)
 	}
-	if !tryTunnel || ctx.Err() != nil {
+	if !tryTunnel || ctx.Err() != nil || errors.Is(direct, libvirt.ErrGuestSlept) {
 		return direct
 	}
 	m.log.Warn("a direct migration did not begin; trying libvirt's slower tunnel", "vm", job.VM, "error", direct)
@@ -158,7 +158,7 @@ func (m *libvirtMover) watchProgress(ctx context.Context, id haven.VMID, report 
 		p, err := m.MigrationProgress(asking, id)
 		cancel()
 		if err == nil && p.Total > 0 {
-			report(transfer.Progress{Sent: p.Done, Remaining: p.Remaining, Pass: p.Pass, Throttle: p.Throttle})
+			report(transfer.Progress{Sent: p.Done, Remaining: p.Remaining, Pass: p.Pass, Throttle: p.Throttle, GuestStopped: p.GuestStopped})
 		}
 	}
 }

@@ -262,6 +262,7 @@ func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logg
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	var convergence transfer.Convergence
+	var stall transfer.Stall
 	err = mg.d.Migrator.Migrate(ctx, transfer.Job{
 		VM: q.VM, To: q.To,
 		DialLibvirt: func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q, "") },
@@ -271,6 +272,9 @@ func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logg
 				l.Report.Percent, l.Report.Pass, l.Report.Throttle = p.Percent(), p.Pass, p.Throttle
 			})
 			if err := convergence.Observe(p, time.Now()); err != nil {
+				giveUp(err)
+			}
+			if err := stall.Observe(p, time.Now()); err != nil {
 				giveUp(err)
 			}
 		},
@@ -285,7 +289,7 @@ func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logg
 	})
 	switch {
 	case err == nil:
-	case errors.Is(context.Cause(ctx), transfer.ErrNotConverging):
+	case errors.Is(context.Cause(ctx), transfer.ErrNotConverging), errors.Is(context.Cause(ctx), transfer.ErrStalled):
 		return context.Cause(ctx)
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return cmp.Or(convergence.Err(), err)

@@ -1,5 +1,5 @@
 // Package transfer describes one live migration to the code that carries it out, and decides when
-// it does not converge. It does no I/O.
+// it does not converge or has stalled. It does no I/O.
 package transfer
 
 import (
@@ -40,6 +40,8 @@ type Progress struct {
 	Pass int
 	// Throttle is the percentage of its CPU time that QEMU takes from the guest.
 	Throttle int
+	// GuestStopped is set if the guest is paused or asleep.
+	GuestStopped bool
 }
 
 // Percent is the share of the known work that is done. It says little after the first pass.
