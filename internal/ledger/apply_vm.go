@@ -279,6 +279,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 		vm.Hold = haven.Hold{}
 	}
 	vm.Order = &OrderRecord{Order: o, CommittedAt: c.At, Absent: c.Absent, AbsenceChecksum: c.AbsenceChecksum, Dark: darkNames(c.Dark)}
+	vm.Order.Resumes = c.Resumes && s.Level >= GuestStatusLevel
 	return nil
 }
 

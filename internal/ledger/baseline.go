@@ -56,6 +56,11 @@ func BoundBaseline(b gueststatus.Baseline) gueststatus.Baseline {
 			bound.Flows = append(bound.Flows, flow)
 		}
 	}
+	for _, path := range b.OneWay {
+		if len(bound.OneWay) < maxBaselineFlows && ValidPath(path) {
+			bound.OneWay = append(bound.OneWay, path)
+		}
+	}
 	return bound
 }
 
@@ -68,11 +73,12 @@ func firstMACs(macs []string, most int) (first []string) {
 	return first
 }
 
-// ValidPath reports whether the ledger accepts a path that a host has reported.
+// ValidPath reports whether the ledger accepts a path that a host has reported. That of a detached interface has no
+// family.
 func ValidPath(p gueststatus.Path) bool {
 	n := p.Network
 	fits := len(n.Kind)+len(n.Name)+len(n.PortGroup) <= maxNetworkBytes
-	return n.Name != "" && fits && slices.Contains([]gueststatus.Family{gueststatus.IPv4, gueststatus.IPv6}, p.Family)
+	return n.Name != "" && fits && slices.Contains([]gueststatus.Family{"", gueststatus.IPv4, gueststatus.IPv6}, p.Family)
 }
 
 // forgetFlows drops the traffic of a guest that its user has stopped. Its clients may be gone when it starts again.

@@ -167,6 +167,8 @@ type CommitOrder struct {
 	Dark []DarkHost `json:"dark,omitempty" level:"3"`
 	// Displaced is set if the VM is restarted because its host failed; see [VM.DisplacedFrom].
 	Displaced bool `json:"displaced,omitempty" level:"3"`
+	// Resumes is set if the target has saved memory of the VM, so that its guest may not boot.
+	Resumes bool `json:"resumes,omitempty" level:"8"`
 }
 
 // ReportOrder records the status of an order.

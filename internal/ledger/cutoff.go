@@ -102,6 +102,17 @@ func (s *State) withdrawBlame(vm *VM, v *Verification) {
 	}
 }
 
+// forgetCutOffsOn lets all VMs use a host again, which is repaired or removed.
+func (s *State) forgetCutOffsOn(host haven.HostID) {
+	for _, vm := range s.VMs {
+		vm.forgetCutOffOn(host)
+	}
+}
+
+func (vm *VM) wasCutOffOn(host haven.HostID) bool {
+	return slices.ContainsFunc(vm.CutOffOn, func(d Departure) bool { return d.Host == host })
+}
+
 func (vm *VM) forgetCutOffOn(host haven.HostID) {
 	vm.CutOffOn = withoutMatches(vm.CutOffOn, func(d Departure) bool { return d.Host == host })
 }
@@ -111,8 +122,7 @@ func (s *State) endNeedlessReturn(vm *VM) {
 	if s.Level < GuestStatusLevel || vm.ReturnTo == nil {
 		return
 	}
-	host := vm.ReturnTo.Host
-	if host == vm.Owner || slices.ContainsFunc(vm.CutOffOn, func(d Departure) bool { return d.Host == host }) {
+	if vm.ReturnTo.Host == vm.Owner || vm.wasCutOffOn(vm.ReturnTo.Host) {
 		vm.ReturnTo = nil
 	}
 }

@@ -69,8 +69,8 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 		if vm.ReturnTo != nil && vm.ReturnTo.Host == c.Host {
 			vm.ReturnTo = nil
 		}
-		vm.forgetCutOffOn(c.Host)
 	}
+	s.forgetCutOffsOn(c.Host)
 	delete(s.Hosts, c.Host)
 	if listed && h.Slot != 0 {
 		s.FreeSlots = keepLast(append(s.FreeSlots, FreeSlot{Host: c.Host, Slot: h.Slot}), MaxHosts)

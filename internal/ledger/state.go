@@ -309,7 +309,8 @@ type VM struct {
 	Verification *Verification `json:"verification,omitempty" level:"8"`
 	// CutOff is set while its guest is cut off; see [VM.CurrentCutOff].
 	CutOff *CutOff `json:"cut_off,omitempty" level:"8"`
-	// CutOffOn has the hosts that it left while it was cut off, and on which it has not run since, oldest first.
+	// CutOffOn has the hosts that it left while it was cut off, oldest first. A host leaves the list when the VM
+	// arrives there, or when another guest that was cut off there works there.
 	CutOffOn []Departure `json:"cut_off_on,omitempty" level:"8"`
 }
 
@@ -327,6 +328,8 @@ type OrderRecord struct {
 	AbsenceChecksum Roll `json:"roll,omitzero" level:"2"`
 	// Dark names the first few hosts that were not waited for.
 	Dark []haven.HostID `json:"dark,omitempty" level:"3"`
+	// Resumes is as in CommitOrder.
+	Resumes bool `json:"resumes,omitempty" level:"8"`
 }
 
 // Absence is one host's confirmation that it does not have a VM.

@@ -21,6 +21,8 @@ type Verification struct {
 	From    haven.HostID `json:"from,omitempty"`
 	Host    haven.HostID `json:"host"`
 	BegunAt time.Time    `json:"begun_at"`
+	// Resumed is set if an order started the VM from saved memory. The guest does not boot then, so Move is Migrated.
+	Resumed bool `json:"resumed,omitempty"`
 	// ByHand is set if a user migrated the VM without Haven.
 	ByHand bool `json:"by_hand,omitempty"`
 	// Result is empty until the VM's host has one. Detail is a clause that explains it.
@@ -31,6 +33,8 @@ type Verification struct {
 	Path gueststatus.Path `json:"path,omitzero"`
 	// Earlier is set if the guest was already cut off before this move, which is therefore its one try.
 	Earlier *CutOff `json:"earlier,omitempty"`
+	// TestsRepair is set if the guest was cut off on this host when it was last there.
+	TestsRepair bool `json:"tests_repair,omitempty"`
 	// AwaitedBy has the hosts in maintenance that the guest has left, and that must stay up for it. It is empty for a
 	// guest that nobody talks to, and from the moment when the guest is neither being verified nor cut off.
 	AwaitedBy []HostBoot `json:"awaited_by,omitempty"`
@@ -48,6 +52,9 @@ func (v *Verification) Open() bool { return v != nil && v.Result == "" }
 func (v *Verification) Final() bool {
 	return v.Result == gueststatus.ResultWorks || v.Result == gueststatus.ResultCannotTell
 }
+
+// FollowsMigration reports whether the VM came to its host live, and not by a start.
+func (v *Verification) FollowsMigration() bool { return v.Move == gueststatus.Migrated && !v.Resumed }
 
 // Outcome returns the verification's present result.
 func (v *Verification) Outcome() VerificationResult {
@@ -152,6 +159,9 @@ func (c RecordGuest) apply(s *State, _ Position) error {
 			v.Path = c.CutOff
 			s.withdrawBlame(vm, &v)
 		}
+		if v.Result == gueststatus.ResultWorks && v.TestsRepair {
+			s.forgetCutOffsOn(v.Host)
+		}
 	}
 	isCutOff := v.Result == gueststatus.ResultCutOff && vm.CurrentCutOff() != nil
 	if !v.Open() && !isCutOff {
@@ -196,9 +206,11 @@ func (s *State) verifyRestart(vm *VM, at time.Time) {
 	if s.Level < GuestStatusLevel {
 		return
 	}
-	s.openVerification(vm, Verification{
-		Epoch: vm.Epoch, Move: gueststatus.Restarted, From: vm.LastHost, Host: vm.Owner, BegunAt: at, Incident: vm.Order.Incident,
-	})
+	v := Verification{Epoch: vm.Epoch, Move: gueststatus.Restarted, From: vm.LastHost, Host: vm.Owner, BegunAt: at, Incident: vm.Order.Incident}
+	if vm.Order.Resumes {
+		v.Move, v.Resumed = gueststatus.Migrated, true
+	}
+	s.openVerification(vm, v)
 }
 
 // verifyMigration opens the verification of a VM that c moves live. It must be called before the VM's migration ends.
@@ -239,6 +251,7 @@ func (s *State) openVerification(vm *VM, next Verification) {
 		s.setVerification(vm, last)
 	}
 	vm.CutOff = nil
+	next.TestsRepair = vm.wasCutOffOn(next.Host)
 	vm.forgetCutOffOn(next.Host)
 	s.setVerification(vm, next)
 }
@@ -258,7 +271,7 @@ func (s *State) setVerification(vm *VM, v Verification) {
 	switch known := in.RestartedGuest(vm.ID); {
 	case known == nil:
 		in.Restarted = append(in.Restarted, RestartedGuest{VM: vm.ID, Restarted: v.Outcome()})
-	case v.Move == gueststatus.Restarted:
+	case !v.FollowsMigration():
 		*known = RestartedGuest{VM: vm.ID, Restarted: v.Outcome()}
 	default:
 		known.Migrated = v.Outcome()

@@ -101,6 +101,9 @@ func TestWhichArrivalsAreVerified(t *testing.T) {
 	byHand := MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1", Absent: []Absence{not("a", "a1"), not("c", "c1")}, At: stamp}
 	live := byHand
 	live.Live = true
+	resume := order(vm1, 2, "a", "a2", not("a", "a2"), not("b", "b1"), not("c", "c1"))
+	resume.Resumes = true
+	resumed := threeAtLevel(GuestStatusLevel, registerNewest("a", "a2", 2), resume, report(vm1, 2, "a", "a2", haven.OrderStarted))
 	for name, tt := range map[string]struct {
 		cmds []Command
 		want string
@@ -108,6 +111,7 @@ func TestWhichArrivalsAreVerified(t *testing.T) {
 		"a restart":              {restartedOnB(GuestStatusLevel), "restart from a to b, by hand: false"},
 		"a migration":            {drainedToB(), "migration from a to b, by hand: false"},
 		"a migration by hand":    {threeAtLevel(GuestStatusLevel, live), "migration from a to b, by hand: true"},
+		"a resume":               {resumed, "migration from a to a, by hand: false"},
 		"a start by hand":        {threeAtLevel(GuestStatusLevel, byHand), ""},
 		"a restart at level 7":   {restartedOnB(GuestStatusLevel - 1), ""},
 		"a migration at level 7": {threeAtLevel(GuestStatusLevel-1, migrated(1, 1, "a", "b", forMaintenance)...), ""},
@@ -260,6 +264,9 @@ func verificationHistory() (all []happened) {
 	cmds = with(cmds, RecordGuest{VM: vm1, Epoch: 5, CutOff: lan, LinkDown: true, At: stamp},
 		MoveVM{VM: vm1, Epoch: 5, Host: "b", Boot: "b1", Absent: []Absence{not("c", "c1")}, Live: true, At: stamp},
 		ObserveVM{VM: vm1, Epoch: 6, Host: "b", Boot: "b1", Desired: DesiredStopped}, guestIs(6, gueststatus.ResultCannotTell))
+	resume := order(vm1, 7, "b", "b1", not("b", "b1"), not("c", "c1"))
+	resume.Resumes = true
+	cmds = with(cmds, StartVM{VM: vm1, Epoch: 6, By: "op", At: stamp}, resume, report(vm1, 7, "b", "b1", haven.OrderStarted))
 	for i, c := range cmds {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
 	}

@@ -30,7 +30,10 @@ func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement
 		DefinitionSHA: vm.Definition.SHA, MemoryMiB: vm.MemoryMiB,
 	}
 	listed, roll := s.SummarizeAbsences(vm, answers.absent)
-	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, AbsenceChecksum: roll, Dark: answers.dark, At: rs.now, Displaced: displacedByFailure(vm)})
+	rs.propose(ledger.CommitOrder{
+		Order: o, Absent: listed, AbsenceChecksum: roll, Dark: answers.dark, At: rs.now,
+		Displaced: displacedByFailure(vm), Resumes: h.ID == vm.LastHost && rs.hasSavedMemory(s, vm),
+	})
 	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, DedupKey: fmt.Sprint(epoch), Text: fmt.Sprintf("%s is being %s on %s: %s", vm.Name, vm.StartVerb(), h.ID, p.Why) + ledger.ExplainDark(answers.dark)})
 	rs.wake(time.Millisecond)
 }
