@@ -45,6 +45,7 @@ type Machine struct {
 	restarts     *restarter
 	migrations   *migrator
 	shutdowns    *shutdownHandler
+	verifier     *guestVerifier
 
 	alerts        *alerter
 	networkAlerts *networkAlerter
@@ -59,6 +60,7 @@ func New(cfg Config) *Machine {
 	m.networkAlerts = &networkAlerter{stepContext: sc, open: map[haven.HostID]*networkAlert{}}
 	m.diskAlerts = &diskAlerter{stepContext: sc, open: map[haven.HostID]*diskAlert{}}
 	m.guestAlerts = newGuestAlerter(sc)
+	m.verifier = &guestVerifier{stepContext: sc, guests: map[haven.VMID]*guestProgress{}}
 	m.cuts = newCutter(sc, m.fencing, m.inventories)
 	m.locations = newVMLocator(sc, m.inventories)
 	m.claims = &claimTracker{stepContext: sc, inventories: m.inventories, locations: m.locations, seen: map[haven.VMID]seenClaim{}}
@@ -89,6 +91,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.out = Output{Wake: time.Second}
 	clear(m.awaited)
 	clear(m.knownHosts)
+	m.foundCutOffHosts = nil
 	if m.firstStep.IsZero() {
 		m.firstStep = m.now
 	}
@@ -130,6 +133,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.networkAlerts.step(s)
 	m.diskAlerts.step(s)
 	m.guestAlerts.step(s)
+	m.verifier.step(s)
 	m.prune(s)
 	return m.out
 }

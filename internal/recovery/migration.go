@@ -214,12 +214,14 @@ func (mg *migrator) cancelReason(s *ledger.State, vm *ledger.VM) string {
 		return "its target is gone"
 	case mg.in.Hosts[mig.To].Leave != haven.LeaveNone:
 		return "its target is leaving"
-	case target.Maintenance != nil:
+	case target.Maintenance != nil && !mig.Request.CutOff:
 		return "its target was put into maintenance by " + target.Maintenance.By
 	case s.Disarm != nil && s.Disarm.Now:
 		return "recovery is disarmed by " + s.Disarm.By
 	case mg.withdrawn(s, vm, mig):
 		return "the migration is no longer requested"
+	case target.Maintenance != nil && !s.MayReturnTo(vm, target):
+		return "its target is in maintenance"
 	}
 	return ""
 }

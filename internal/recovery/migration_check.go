@@ -16,7 +16,7 @@ import (
 const (
 	// MigrationCheckLasts is how long a MigrationCheck stays valid.
 	MigrationCheckLasts = 5 * time.Minute
-	// WaitsForFix is the value of ledger.Migration.WaitReason if the MigrationCheck rules out every target of the VM.
+	// WaitsForFix is the value of ledger.Migration.WaitReason if an obstacle rules out every target of the VM.
 	WaitsForFix = "obstacle"
 )
 
@@ -148,7 +148,7 @@ const (
 )
 
 // lastChoices ranks the hosts that a migration uses only if no other will do.
-func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
+func (mg *migrator) lastChoices(s *ledger.State, l pendingMove) map[haven.HostID]int {
 	check, ranks := mg.in.MigrationCheckOf(l.vm.ID, l.vm.Owner), map[haven.HostID]int{}
 	for host := range check.OneWay {
 		ranks[host] = rankOneWay
@@ -168,13 +168,16 @@ func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
 	if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Request.Same(l.want.MigrationRequest) {
 		ranks[last.To] = rankTried + len(check.Failures)
 	}
+	if l.want.CutOff {
+		mg.rankForCutOff(s, l.vm, ranks)
+	}
 	return ranks
 }
 
 // awaitsBetterHost reports whether a host may have been chosen only because one with a better rank
 // has no free migration slot.
-func (mg *migrator) awaitsBetterHost(l pendingMove, chosen haven.HostID, inFlight map[haven.HostID]int) bool {
-	ranks := mg.lastChoices(l)
+func (mg *migrator) awaitsBetterHost(s *ledger.State, l pendingMove, chosen haven.HostID, inFlight map[haven.HostID]int) bool {
+	ranks := mg.lastChoices(s, l)
 	for host, n := range inFlight {
 		better := host != l.vm.Owner && l.want.accepts(host) && ranks[host] < ranks[chosen]
 		if better && n >= mg.cfg.MovesPerHost {
@@ -184,11 +187,12 @@ func (mg *migrator) awaitsBetterHost(l pendingMove, chosen haven.HostID, inFligh
 	return false
 }
 
-// refuseAll reports whether a VM's MigrationCheck rules out all its targets. If so, it also returns a placement
-// that has no host and gives the reasons.
+// refuseAll reports whether a VM's MigrationCheck, and the guests that were cut off, rule out all its targets. If so,
+// it also returns a placement that has no host and gives the reasons.
 func (mg *migrator) refuseAll(s *ledger.State, l pendingMove, targets []haven.HostID) (vmrestart.Placement, bool) {
 	const named = 3
-	obstacles := checkedObstacles(s, mg.in, l)
+	obstacles := mg.cutOffHosts(s).unfitFor(s, l, mg.now, &mg.cfg)
+	maps.Copy(obstacles, checkedObstacles(s, mg.in, l))
 	if slices.ContainsFunc(targets, func(id haven.HostID) bool { return obstacles[id] == "" }) {
 		return vmrestart.Placement{}, false
 	}

@@ -55,9 +55,17 @@ func (r moveRequest) accepts(host haven.HostID) bool {
 	return r.among == nil || slices.Contains(r.among, host)
 }
 
-// rank sorts failbacks and rebalancing after the migrations that are needed.
+// optional reports whether a migration only improves the placement.
+func (r moveRequest) optional() bool {
+	return r.Cause == ledger.MoveFailback || r.Cause == ledger.MoveRebalance
+}
+
+// rank sorts the guests that are cut off first, and optional migrations last.
 func (r moveRequest) rank() int {
-	if r.Cause == ledger.MoveFailback || r.Cause == ledger.MoveRebalance {
+	switch {
+	case r.CutOff:
+		return -1
+	case r.optional():
 		return 1
 	}
 	return 0
@@ -98,7 +106,7 @@ func (mg *migrator) beginAll(s *ledger.State) {
 		} else if want, ok := mg.requestFor(s, vm); !ok {
 			continue
 		} else if kind, why := mg.whyBusy(vm); kind != "" {
-			mg.deferMove(pendingMove{vm, want}, kind, why)
+			mg.deferMove(s, pendingMove{vm, want}, kind, why)
 		} else if mg.mayMove(s, vm, want) {
 			all = append(all, pendingMove{vm, want})
 		}
@@ -119,11 +127,11 @@ func (mg *migrator) beginAll(s *ledger.State) {
 		switch {
 		case p.Host == "" && p.Hold != "":
 			if mg.obstaclesConfirmed(s, l) {
-				mg.deferMove(l, p.Hold, p.Why)
+				mg.deferMove(s, l, p.Hold, p.Why)
 			}
 		case p.Host == "" || slotsFull:
 			mg.wake(time.Second) // Wait for a free slot.
-		case mg.awaitsBetterHost(l, p.Host, inFlight):
+		case mg.awaitsBetterHost(s, l, p.Host, inFlight):
 			mg.wake(time.Second)
 		case l.want.Cause == ledger.MoveFailback && failbacks >= mg.cfg.FailbackMax:
 		default:
@@ -171,7 +179,7 @@ func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want moveRequest) bo
 		return false
 	case !listed || info.State != haven.VMRunning: // The source does not report the VM running.
 		return false
-	case mg.attemptsExhausted(vm, want.MigrationRequest):
+	case mg.attemptsExhausted(vm, want.MigrationRequest), mg.awaitsBaseline(s, vm):
 		return false
 	}
 	last := vm.Migration
@@ -228,6 +236,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[h
 	// Marking a host as Slow makes the planner choose another host rather than wait for a slot. That is not wanted if
 	// the other host could be an unstable one, because a running VM can afford to wait.
 	unstable := slices.ContainsFunc(hosts, func(h vmrestart.PlanHost) bool { return h.LastResort && h.Refuses == "" })
+	emptied := mg.offerEmptiedHosts(s, hosts, all)
 	for i := range hosts {
 		if free, ok := left[hosts[i].ID]; ok {
 			hosts[i].FreeMiB, hosts[i].HugePagesMiB = free.FreeMiB, free.HugePagesMiB // VMs that are down come first
@@ -244,8 +253,9 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[h
 		discountLeaving(s, hosts, l.vm)
 		vms[i] = planVMForMigration(s, l.vm, mg.cfg)
 		vms[i].Lacks = migrationObstacles(s, mg.in, mg.hostsWithFaults, l)
-		vms[i].Failed = mg.lastChoices(l)
+		vms[i].Failed = mg.lastChoices(s, l)
 		mg.keepNetworks(s, l, &vms[i])
+		keepOffEmptiedHosts(s, l, emptied, &vms[i])
 		targets := mg.targets(hosts, l, vms[i].Allowed)
 		if len(targets) == 0 {
 			vms[i].Priority = haven.PriorityOff
@@ -260,10 +270,13 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[h
 		if l.want.Cause == ledger.MoveFailback {
 			vms[i].AllowedWhy = "it is not a failback target"
 		}
-		if l.want.Cause == ledger.MoveNetwork {
+		vms[i].Allowed = targets
+		if l.want.CutOff { // Lacks rules out the VM's own host, with a better reason.
+			vms[i].Allowed = append(targets, l.vm.Owner)
+			vms[i].Lacks = withReasons(map[haven.HostID]string{l.vm.Owner: "the guest is cut off there"}, vms[i].Lacks)
+		} else if l.want.Cause == ledger.MoveNetwork {
 			vms[i].AllowedWhy = "it is not an allowed host on which the VM's networks are steady"
 		}
-		vms[i].Allowed = targets
 		if vms[i].Priority == haven.PriorityOff {
 			vms[i].Priority = haven.PriorityLowest // Priority off forbids restarts, not migrations.
 		}
@@ -326,8 +339,9 @@ func whyNoTarget(l pendingMove, allowed []haven.HostID) string {
 	return fmt.Sprintf("it may run only on %s", plain.List(allowed))
 }
 
-// deferMove records why a VM does not migrate, once for each kind of reason.
-func (mg *migrator) deferMove(l pendingMove, kind, why string) {
+// deferMove records why a VM does not migrate, once for each kind of reason. A reason about guests that were cut
+// off is kept up to date, because the step that ends it changes.
+func (mg *migrator) deferMove(s *ledger.State, l pendingMove, kind, why string) {
 	last := l.vm.Migration
 	mg.lastBlocked[l.vm.ID] = mg.now
 	mg.wake(time.Second)
@@ -336,7 +350,8 @@ func (mg *migrator) deferMove(l pendingMove, kind, why string) {
 	}
 	if last != nil && last.Result == ledger.MoveWaits && last.Request.Same(l.want.MigrationRequest) {
 		at, known := mg.lastDeferred[l.vm.ID]
-		sameReason := last.WaitReason == kind || last.Detail == why
+		aboutCutOffs := len(mg.cutOffHosts(s).unfitFor(s, l, mg.now, &mg.cfg)) > 0
+		sameReason := (last.WaitReason == kind && !aboutCutOffs) || last.Detail == why
 		tooSoon := known && mg.now.Sub(at) < deferredEvery
 		if sameReason || tooSoon {
 			return
@@ -355,6 +370,9 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 	}
 	plannedWork := l.want.Cause == ledger.MoveMaintenance || l.want.Cause == ledger.MoveShutdown
 	returns := plannedWork && (mg.cfg.Failback || s.Rollout.OwnsMaintenanceOf(s.Hosts[vm.Owner]))
+	if record, differs := nextBaseline(s, vm, &mg.in); differs {
+		mg.propose(record) // The guest is to be compared with its latest traffic.
+	}
 	mg.propose(ledger.BeginMigration{VM: vm.ID, Epoch: vm.Epoch, Migration: ledger.Migration{
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
 		Request: l.want.MigrationRequest, ReturnsToSource: returns, BegunAt: mg.now,

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -60,6 +59,21 @@ func networksUnread(vm *ledger.VM) bool {
 	return len(vm.Facts.Needs.Connected) == 0 && len(vm.Facts.Needs.GuestNetworks()) > 0
 }
 
+const operatorComesFirst = "the migration that an operator requested comes first"
+
+// whyNoNetworkMoves returns what keeps Haven from moving a VM because of its networks, whatever its policy, or "".
+func whyNoNetworkMoves(s *ledger.State, vm *ledger.VM) string {
+	switch {
+	case s.Shutdown.Active():
+		return "the cluster is shutting down or starting"
+	case s.Disarm != nil:
+		return "recovery is disarmed"
+	case s.Hosts[vm.Owner].Maintenance != nil:
+		return "its host is in maintenance"
+	}
+	return ""
+}
+
 // networkMove returns the migration that is due for a VM that is cut off, or why there is none.
 func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []haven.GuestNetwork) (want moveRequest, whyNot string) {
 	state := in.Networks
@@ -72,12 +86,8 @@ func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []
 		return want, "most hosts have lost that network"
 	case networkPolicy(s, vm, cfg) != haven.NetworkLostMigrate:
 		return want, "its network_lost policy is report"
-	case s.Shutdown.Active():
-		return want, "the cluster is shutting down or starting"
-	case s.Disarm != nil:
-		return want, "recovery is disarmed"
-	case s.Hosts[vm.Owner].Maintenance != nil:
-		return want, "its host is in maintenance"
+	case whyNoNetworkMoves(s, vm) != "":
+		return want, whyNoNetworkMoves(s, vm)
 	}
 	since := in.Now
 	for _, n := range lost {
@@ -86,7 +96,7 @@ func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []
 		}
 	}
 	if vm.MoveRequest != nil && vm.MoveRequest.At.After(since) { // An older request may have failed long ago.
-		return want, "the migration that an operator requested comes first"
+		return want, operatorComesFirst
 	}
 	if in.Now.Sub(since) < cfg.NetworkLostDelay {
 		return want, "the network has not been down for " + plain.Duration(cfg.NetworkLostDelay) + " yet"
@@ -109,6 +119,9 @@ func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []
 
 // networkRequest returns the migration that a lost network calls for, if any.
 func (mg *migrator) networkRequest(s *ledger.State, vm *ledger.VM) (moveRequest, bool) {
+	if want, due := mg.cutOffRequest(s, vm); due {
+		return want, true
+	}
 	lost := LostNetworks(s, vm, &mg.in, &mg.cfg)
 	if len(lost) == 0 {
 		return moveRequest{}, false
@@ -118,8 +131,12 @@ func (mg *migrator) networkRequest(s *ledger.State, vm *ledger.VM) (moveRequest,
 }
 
 // networkMoveUseless reports whether the target has lost networks too, or the policy has changed. A move
-// goes on if only the source's link returns, because that may be flapping.
+// goes on if only the source's link returns, because that may be flapping. That of a guest that was cut
+// off ends when its traffic returns.
 func (mg *migrator) networkMoveUseless(s *ledger.State, vm *ledger.VM, mig *ledger.Migration) bool {
+	if mig.Request.CutOff {
+		return vm.CurrentCutOff() == nil
+	}
 	down := func(host haven.HostID) int { return len(mg.in.Networks.Down(WatchedNetworks(s, vm, &mg.cfg), host)) }
 	return networkPolicy(s, vm, &mg.cfg) != haven.NetworkLostMigrate || down(mig.To) >= max(1, down(mig.From))
 }
@@ -132,15 +149,17 @@ func NetworkStatus(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) (prob
 	}
 	problem = NetworkProblems(in.Networks, lost, vm.Owner)
 	want, whyNot := networkMove(s, vm, in, cfg, lost)
-	switch last := vm.Migration; {
+	switch {
 	case vm.OpenMigration() != nil:
-		return problem, "Haven is moving it to " + string(last.To)
+		response = "Haven is moving it to " + string(vm.Migration.To)
+	case vm.CurrentCutOff() != nil && cutOffByHaven(vm):
+		response, _ = CutOffResponse(s, vm, in, cfg)
 	case whyNot != "":
-		return problem, "Haven does not move it, because " + whyNot
-	case last != nil && last.Request.Same(want.MigrationRequest) && last.Detail != "":
-		return problem, "Haven could not move it: " + strings.TrimSuffix(last.Detail, ".")
+		response = "Haven does not move it, because " + whyNot
+	default:
+		response, _ = moveProgress(vm, want.MigrationRequest)
 	}
-	return problem, "Haven is about to move it"
+	return problem, response
 }
 
 // NetworkUnfit returns the hosts to which a running VM should not migrate because it would lose a network there,

@@ -22,9 +22,9 @@ const (
 	offlineRank = ledger.MaxAttempts + 2
 )
 
-// rankByNetworks adds to the planner's ranks, so that hosts on which one of the networks is down
-// come last among those that can start the VM.
-func rankByNetworks(ranks map[haven.HostID]int, state guestnet.State, networks []haven.GuestNetwork) map[haven.HostID]int {
+// rankByNetworks adds to the planner's ranks, so that hosts on which one of the networks is down, and those in
+// cutOff, come last among those that can start the VM.
+func rankByNetworks(ranks map[haven.HostID]int, state guestnet.State, networks []haven.GuestNetwork, cutOff []haven.HostID) map[haven.HostID]int {
 	all := map[haven.HostID]int{}
 	for _, n := range networks {
 		for _, host := range state.Networks[n].Faulty {
@@ -35,13 +35,16 @@ func rankByNetworks(ranks map[haven.HostID]int, state guestnet.State, networks [
 			}
 		}
 	}
+	for _, host := range cutOff {
+		all[host] = max(all[host], offlineRank)
+	}
 	if len(all) == 0 {
 		return ranks
 	}
 	for host, rank := range ranks {
 		all[host] += rank
 		if rank > ledger.MaxAttempts { // The host lacks something that the VM needs, so it must stay the worst choice.
-			all[host] += offlineRank * len(networks)
+			all[host] += offlineRank * max(1, len(networks))
 		}
 	}
 	return all
@@ -56,8 +59,14 @@ func (pl *placer) avoidLostNetworks(s *ledger.State, vm *ledger.VM, want *vmrest
 		}
 	}
 	if failed < networkPatience {
-		want.Failed = rankByNetworks(want.Failed, pl.in.Networks, WatchedNetworks(s, vm, &pl.cfg))
+		pl.rankByNetworks(s, vm, want)
 	}
+}
+
+// rankByNetworks makes the hosts on which a VM would lack a network its last choice.
+func (pl *placer) rankByNetworks(s *ledger.State, vm *ledger.VM, want *vmrestart.PlanVM) {
+	cutOff := pl.cutOffHosts(s).lastChoicesFor(s, vm, pl.now, &pl.cfg)
+	want.Failed = rankByNetworks(want.Failed, pl.in.Networks, WatchedNetworks(s, vm, &pl.cfg), cutOff)
 }
 
 // awaitsNetworks reports whether a VM's start must wait because this master is new, and has not yet asked all
@@ -75,11 +84,25 @@ func (pl *placer) awaitsNetworks(s *ledger.State, vm *ledger.VM) bool {
 // keepNetworks rules out the migration targets on which a VM would lose a network. If the VM's host is shutting
 // down, the VM cannot wait, so those targets only become the last choice.
 func (mg *migrator) keepNetworks(s *ledger.State, l pendingMove, want *vmrestart.PlanVM) {
-	want.Failed = rankByNetworks(want.Failed, mg.in.Networks, WatchedNetworks(s, l.vm, &mg.cfg))
+	mg.placement.rankByNetworks(s, l.vm, want)
 	if l.want.Cause != ledger.MoveShutdown {
-		asked := l.want.Cause == "" || l.want.Cause == ledger.MoveOperator || l.want.Cause == ledger.MoveMaintenance
-		want.Lacks = withReasons(want.Lacks, NetworkUnfit(s, l.vm, &mg.in, &mg.cfg, !asked))
+		want.Lacks = withReasons(want.Lacks, NetworkUnfit(s, l.vm, &mg.in, &mg.cfg, !l.want.asked()))
 	}
+	want.Lacks = withReasons(mg.cutOffHosts(s).unfitFor(s, l, mg.now, &mg.cfg), want.Lacks)
+	if l.want.CutOff { // NetworkUnfit allows these hosts if the network is down on the VM's own host too.
+		want.Lacks = withReasons(want.Lacks, hostsWithout(mg.in.Networks, l.vm.CurrentCutOff().Path.Network))
+	}
+}
+
+// hostsWithout returns the hosts on which a network is down, each with the reason.
+func hostsWithout(state guestnet.State, n haven.GuestNetwork) map[haven.HostID]string {
+	down := map[haven.HostID]string{}
+	for _, host := range state.Networks[n].Faulty {
+		if state.Of(n, host).Works == haven.No {
+			down[host] = state.Problem(n, host)
+		}
+	}
+	return down
 }
 
 // withReasons merges two maps of reasons without modifying either. For a host that is in both, first wins.
@@ -96,28 +119,33 @@ func withReasons(first, more map[haven.HostID]string) map[haven.HostID]string {
 }
 
 // addNetworks ranks the hosts for each VM as a restart would. VMs with the same networks share their maps.
-func (o *PlanningInput) addNetworks(s *ledger.State, state guestnet.State, cfg *Config) {
-	if !state.HasFaults {
-		return
-	}
-	o.Offline = map[haven.VMID]map[haven.HostID]string{}
+func (o *PlanningInput) addNetworks(s *ledger.State, in *Input, cfg *Config) {
+	state, cutOffHosts := in.Networks, findCutOffHosts(s)
 	first := map[string]*vmrestart.PlanVM{}
 	for i := range o.VMs {
-		vm := &o.VMs[i]
-		networks := WatchedNetworks(s, s.VMs[vm.ID], cfg)
-		key := fmt.Sprint(networks)
+		vm, record := &o.VMs[i], s.VMs[o.VMs[i].ID]
+		cutOff := cutOffHosts.lastChoicesFor(s, record, in.Now, cfg)
+		if !state.HasFaults && len(cutOff) == 0 {
+			continue
+		}
+		if o.Offline == nil {
+			o.Offline = map[haven.VMID]map[haven.HostID]string{}
+		}
+		networks := WatchedNetworks(s, record, cfg)
+		offline := cutOffHosts.markedProblems(s, record, cfg)
+		key := fmt.Sprint(networks, cutOff, offline)
 		if same := first[key]; same != nil {
 			vm.Failed, o.Offline[vm.ID] = same.Failed, o.Offline[same.ID]
 			continue
 		}
 		first[key] = vm
-		vm.Failed = rankByNetworks(nil, state, networks)
-		o.Offline[vm.ID] = map[haven.HostID]string{}
+		vm.Failed = rankByNetworks(nil, state, networks, cutOff)
 		for host := range vm.Failed {
 			if down := state.Down(networks, host); len(down) > 0 {
-				o.Offline[vm.ID][host] = NetworkProblems(state, down, host)
+				offline[host] = NetworkProblems(state, down, host)
 			}
 		}
+		o.Offline[vm.ID] = offline
 	}
 }
 

@@ -19,7 +19,7 @@ type PlanningInput struct {
 	StartsTotal int
 	// WaitingVMs is the number of VMs that are already waiting for a host.
 	WaitingVMs int
-	// Offline has, for each VM, the hosts on which one of its networks is down, and the reason.
+	// Offline has, for each VM, the hosts on which one of its networks is down or has cut a guest off, and the reason.
 	Offline map[haven.VMID]map[haven.HostID]string
 }
 
@@ -43,7 +43,7 @@ func NewPlanningInput(s *ledger.State, in Input, cfg Config) PlanningInput {
 			o.VMs = append(o.VMs, want)
 		}
 	}
-	o.addNetworks(s, in.Networks, &cfg)
+	o.addNetworks(s, &in, &cfg)
 	return o
 }
 

@@ -17,12 +17,17 @@ func OfferRollHosts(s *ledger.State, in Input, hosts []vmrestart.PlanHost) {
 		return
 	}
 	for i, c := range hosts {
-		h, view := *s.Hosts[c.ID], in.Hosts[c.ID]
-		if s.Rollout.OwnsMaintenanceOf(&h) && h.Removal == nil {
-			h.Maintenance, view.Quarantine = nil, ""
-			hosts[i].Refuses, hosts[i].LastResort = whyRefusesVMs(s, &h, view), true
+		if h := s.Hosts[c.ID]; s.Rollout.OwnsMaintenanceOf(h) && h.Removal == nil {
+			hosts[i].Refuses, hosts[i].LastResort = whyRefusesDespiteMaintenance(s, in, c.ID), true
 		}
 	}
+}
+
+// whyRefusesDespiteMaintenance returns why a host could not even be the last choice if its maintenance ended, or "".
+func whyRefusesDespiteMaintenance(s *ledger.State, in Input, id haven.HostID) string {
+	h, view := *s.Hosts[id], in.Hosts[id]
+	h.Maintenance, view.Quarantine = nil, ""
+	return whyRefusesVMs(s, &h, view)
 }
 
 // NeededFromRoll returns a host that the active roll has in maintenance, and a VM that stays down

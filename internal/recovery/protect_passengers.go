@@ -98,6 +98,8 @@ func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
 	switch planned := pr.hasPlannedWork(s, vm); {
 	case planned && vm.MoveRequest != nil:
 		return "for the migration that an operator asked for"
+	case vm.AwaitsTraffic() || vm.CurrentCutOff() != nil:
+		return "for traffic to reach its guest"
 	case planned && vm.ReturnTo != nil:
 		return "to go back to " + string(vm.ReturnTo.Host)
 	case vm.Runs() && vm.Migration != nil && vm.Migration.From != vm.Owner:
@@ -138,7 +140,7 @@ func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 		return true
 	case !vm.Runs(): // The remaining work is live migration.
 		return false
-	case vm.MoveRequest != nil:
+	case vm.MoveRequest != nil, vm.AwaitsTraffic(), vm.CurrentCutOff() != nil:
 		return true
 	case vm.ReturnTo != nil: // It is to return, unless Haven has given that up.
 		back := ledger.MigrationRequest{Cause: ledger.MoveBack, Since: vm.ReturnTo.At}

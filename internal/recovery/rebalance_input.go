@@ -27,7 +27,7 @@ func (o PlanningInput) Balance(s *ledger.State, in Input, cfg Config, failures i
 	for _, h := range o.Hosts {
 		b.Hosts = append(b.Hosts, balanceHost(h, in.Hosts[h.ID], cfg))
 	}
-	lacking := hostsLacking(in)
+	lacking, cutOffHosts := hostsLacking(in), findCutOffHosts(s)
 	for _, want := range o.VMs {
 		vm := s.VMs[want.ID]
 		if lacks := withStorage(unmetBy(vm, lacking, in), vm, lacking, in); len(lacks) > 0 {
@@ -37,6 +37,7 @@ func (o PlanningInput) Balance(s *ledger.State, in Input, cfg Config, failures i
 		v := vmrestart.BalanceVM{PlanVM: want, Fixed: !mayRebalance(s, in, cfg, vm), NoFailback: s.PolicyOfMove(vm).Failback == haven.FailbackOff}
 		v.NoTarget = migrationObstacles(s, in, lacking, pendingMove{vm: vm})
 		maps.Copy(v.NoTarget, NetworkUnfit(s, vm, &in, &cfg, true))
+		maps.Copy(v.NoTarget, cutOffHosts.unfitFor(s, pendingMove{vm, moveRequest{Cause: ledger.MoveRebalance}}, in.Now, &cfg))
 		for host, why := range in.MigrationCheckOf(vm.ID, vm.Owner).OneWay {
 			v.NoTarget[host] = cmp.Or(v.NoTarget[host], why.String())
 		}
@@ -59,6 +60,8 @@ func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
 	case vm.Phase != ledger.PhaseOwned || info.State != haven.VMRunning: // Only a running VM can migrate live.
 		return false
 	case vm.Hold.Reason != "" || remediating: // The VM has a problem.
+		return false
+	case vm.AwaitsTraffic() || vm.CurrentCutOff() != nil: // Another move would hide what its last one has done.
 		return false
 	case vm.InAnyMigration() || vm.MoveRequest != nil: // Another migration is in progress or requested.
 		return false

@@ -91,6 +91,9 @@ func (w *world) do(f []string) error {
 	if !ok {
 		d, ok = plannedWorkCommands()[f[0]]
 	}
+	if !ok {
+		d, ok = guestCommands()[f[0]]
+	}
 	if ok {
 		if d.host && h == nil {
 			return fmt.Errorf("no host %q", f[1])

@@ -24,6 +24,8 @@ type stepContext struct {
 	hostsWithFaults []haven.HostID                   // hosts that do not meet the needs of some VM, or have a storage fault
 	awaited         map[Timer]bool                   // the timers in out.Timers, with Until left zero
 	knownHosts      map[haven.HostID]*knowledge.Host // see known
+	// foundCutOffHosts is nil until cutOffHosts is called.
+	foundCutOffHosts *cutOffHosts
 
 	// These last from step to step.
 	firstStep     time.Time

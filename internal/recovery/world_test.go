@@ -48,6 +48,8 @@ type world struct {
 	definitionTexts map[haven.VMID]string // the definitions that were changed
 	// policies has the policy of each definition that has one. Such a VM also has a disk.
 	policies map[haven.VMID]haven.Policy
+	// guests is nil until a script gives the guests traffic.
+	guests *guestWorld
 	// powerOnError is why hosts cannot be powered on, or empty if they can.
 	powerOnError string
 	// fence decides the result of a power-off, and delay how long an action takes.
@@ -447,6 +449,7 @@ func (w *world) view(h *host) (v HostView) {
 	v.RawInventory, v.RefusalReason, v.Quarantine = w.inventory(h), h.refuses, h.quarantine
 	v.StoppedByHaven, v.HungStore = slices.Sorted(maps.Keys(h.released)), h.hungStore
 	v.HungGuests = slices.Sorted(maps.Keys(h.hungGuests))
+	v.Guests = w.guestReports(h)
 	defer func() {
 		if h.frozenReport != nil {
 			v.RawInventory, v.Load = h.frozenReport.RawInventory, h.frozenReport.Load
@@ -928,6 +931,10 @@ func summary(w *world, c ledger.Command, err error) string {
 		s = fmt.Sprintf("migration of %s is over: %s: %s", name(c.VM), c.Result, c.Detail)
 	case ledger.DeferMigration:
 		s = fmt.Sprintf("%s waits to move: %s", name(c.VM), c.Detail)
+	case ledger.RecordBaseline:
+		s = fmt.Sprintf("baseline of %s has %d flows", name(c.VM), len(c.Baseline.Flows))
+	case ledger.RecordGuest:
+		s = fmt.Sprintf("guest of %s: %s %s", name(c.VM), cmp.Or(c.Result, "no result"), c.Detail)
 	case ledger.BeginRemediation:
 		s = fmt.Sprintf("remediate %s: %s for %s", name(c.VM), c.Remediation.Action, c.Remediation.HoldReason)
 	case ledger.EndRemediation:

@@ -149,14 +149,17 @@ func obstacle(m recovery.DrainMove) string {
 	return fmt.Sprintf("%s cannot migrate: %s", m.VM.Name, m.Obstacle)
 }
 
-// onceEmpty returns the result of then if the current host has no VMs left, and otherwise a decision to wait.
-// After the drain step, it accepts an old or incomplete inventory.
+// onceEmpty returns the result of then if the current host has no VMs left and their guests work, and otherwise a
+// decision to wait. After the drain step, it accepts an old or incomplete inventory.
 func (r roll) onceEmpty(then func() Decision) Decision {
 	if d, waits := r.awaitVMs("waiting for %s to leave", func(vm *ledger.VM) bool {
 		isThere := vm.Owner == r.Host && vm.RunsOrStarts()
 		isArriving := vm.OpenMigration() != nil && vm.OpenMigration().To == r.Host
 		return isThere || isArriving
 	}); waits {
+		return d
+	}
+	if d, waits := r.awaitGuests(); waits {
 		return d
 	}
 	inv := r.f.Hosts[r.Host].LastInventory()
@@ -202,11 +205,15 @@ func (r roll) awaitVMs(format string, pending func(*ledger.VM) bool) (d Decision
 	return r.wait(r.lastMove(), stallTimeout, text), true
 }
 
-// lastMove returns when a VM last moved from or to the host in this step. During a migration it returns the
-// current time, so that the step does not time out; the migration has a timeout of its own.
+// lastMove returns when a VM last moved from or to the host in this step, or a guest that the roll moved got a
+// result. During a migration it returns the current time, so that the step does not time out; the migration has a
+// timeout of its own.
 func (r roll) lastMove() time.Time {
 	last := r.Since
 	for _, vm := range r.s.VMs {
+		if r.hasMoved(vm) && vm.Verification.ResultAt.After(last) {
+			last = vm.Verification.ResultAt
+		}
 		switch m := vm.Migration; {
 		case m == nil || m.Result == ledger.MoveWaits: // No migration has begun.
 		case m.From != r.Host && m.To != r.Host: // The migration is between other hosts.
@@ -289,7 +296,10 @@ func (r roll) awaitVMsReturn() Decision {
 	}); waits {
 		return d
 	}
-	if why := r.f.notReady(r.Accepted); why != "" {
+	if d, waits := r.awaitGuests(); waits {
+		return d
+	}
+	if why := cmp.Or(r.cutOffOnReturn(), r.f.notReady(r.Accepted)); why != "" {
 		return r.wait(r.lastMove(), stallTimeout, why)
 	}
 	return r.nextHost()

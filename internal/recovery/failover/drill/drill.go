@@ -326,7 +326,7 @@ func (p *simulation) decide(ctx context.Context, after time.Duration, in recover
 // history alone does not trigger another.
 func needsAnotherStep(c ledger.Command) bool {
 	switch c.(type) {
-	case ledger.RecordDecisions, ledger.NoteIncident:
+	case ledger.RecordDecisions, ledger.NoteIncident, ledger.RecordBaseline, ledger.RecordGuest:
 		return false
 	}
 	return true
