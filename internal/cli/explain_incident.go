@@ -140,7 +140,7 @@ func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
 		if v.AwaitsProof {
 			cells[1] = "awaits proof"
 		}
-		t.row(cells, labelled("held", a.holdText(v.Hold, v.HoldText)), v.Explanation)
+		t.row(cells, labelled("held", a.holdText(v.Hold, v.HoldText)), v.Explanation, plain.Capital(v.GuestText))
 	}
 	a.printTable(t)
 }

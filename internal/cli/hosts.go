@@ -121,6 +121,7 @@ func (a *app) hostNotes(h client.Host) []string {
 		notes = append(notes, a.maintenanceText(*m))
 	}
 	notes = append(notes, guestNetworkTexts(h, false)...)
+	notes = append(notes, cutOffMarkTexts(h)...)
 	notes = append(notes, labelled("quarantined", plain.Capital(h.Quarantine)))
 	notes = append(notes, labelled("cannot be fenced, "+haven.HoldIdentity, h.WrongDevice))
 	notes = append(notes, labelled("held", a.holdText(h.Hold, h.HoldText)), labelled("takes no VMs now", h.Refuses))
@@ -217,7 +218,7 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 	a.printField("Verdict", fmt.Sprintf("%s, for %s", h.Verdict, formatAge(h.VerdictAge)))
 	a.printField("Because", explanation(h))
 	a.printField("Network", pathText(h.Network))
-	for _, text := range guestNetworkTexts(h, true) {
+	for _, text := range append(guestNetworkTexts(h, true), cutOffMarkTexts(h)...) {
 		a.printField("VM network", text)
 	}
 	a.printField("Storage", pathText(h.Storage))
@@ -313,6 +314,8 @@ func (a *app) maintenanceText(m client.Maintenance) string {
 		text += "; no VM is on it: it can be rebooted or powered off"
 	case m.VMs != "" && len(m.Left) > 0:
 		text += fmt.Sprintf("; %s to leave: %s", plain.Count(len(m.Left), "VM"), remainingVMNames(&m))
+	case len(m.Awaited) > 0:
+		text += "; do not reboot it or power it off yet: " + awaitedGuestsText(&m)
 	}
 	return text
 }

@@ -33,9 +33,9 @@ they start there again after the maintenance. --leave, the default, keeps them
 running. Unprotected VMs are moved or shut down too, but Haven never starts
 them.
 
-With --migrate or --shutdown, --wait shows progress until the host is empty.
-Repeat the command to retry what failed. 'haven maintenance off' cancels what is
-in progress.
+With --migrate or --shutdown, --wait shows progress until the host is empty,
+and traffic reaches the guests that were in use. Repeat the command to retry
+what failed. 'haven maintenance off' cancels what is in progress.
 
 --migrate and --shutdown are refused if the host does not respond. --migrate is
 also refused if a protected VM cannot migrate now, unless --when-possible is
@@ -122,10 +122,16 @@ const guestShutdownWait = 5 * time.Minute
 // pollInterval is the polling interval of commands that wait for a result.
 const pollInterval = time.Second
 
-// waitEmpty prints the progress of draining a host, until it has no VMs or all remaining ones need an operator.
+// waitEmpty prints the progress of draining a host, until it is empty or all that it waits for needs an operator.
 // With whenPossible it also waits for obstacles to be fixed.
 func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossible bool) error {
 	printed := map[haven.VMID]string{}
+	show := func(id haven.VMID, line string) {
+		if printed[id] != line {
+			a.progress(line)
+			printed[id] = line
+		}
+	}
 	for {
 		hosts, err := to.fetchHosts(ctx)
 		if err != nil {
@@ -147,15 +153,19 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 		if hosts[i].Verdict.Actionable() {
 			return fmt.Errorf("%s failed before it was empty: see 'haven explain %s'", host, host)
 		}
-		stuck := len(m.Left) > 0
+		stuck := len(m.Left) > 0 || len(m.Awaited) > 0
+		for _, guest := range m.Awaited {
+			show(guest.VM, guest.Why)
+			stuck = stuck && guest.NeedsOperator
+		}
 		for _, vm := range m.Left {
 			line, ends := remainingVMLine(vm, m)
-			if printed[vm.VM] != line {
-				a.progress(vm.Name + ": " + line)
-				printed[vm.VM] = line
-			}
+			show(vm.VM, vm.Name+": "+line)
 			needsFix := vm.Migration != nil && vm.Migration.NeedsFix && !vm.Migration.BegunAt.Before(m.At)
 			stuck = stuck && (ends || (needsFix && !whenPossible))
+		}
+		if stuck && len(m.Left) == 0 {
+			return fmt.Errorf("do not reboot %s or power it off yet: %s", host, awaitedGuestsText(m))
 		}
 		if stuck {
 			return fmt.Errorf("%s is not empty: you need to stop or move %s by hand", host, plain.Count(len(m.Left), "VM"))

@@ -18,7 +18,8 @@ func (a *app) vmMigrate() *cobra.Command {
 		Use: "migrate VM [HOST]", Short: "Move a VM to another host, live if it runs", Args: cobra.RangeArgs(1, 2),
 		Long: `Live-migrate a VM to HOST, or to the best host if none is given, within the VM's
 policy. Follow the progress with --wait or 'haven vms VM', and stop the
-migration with --cancel.
+migration with --cancel. If the guest has steady traffic, --wait also waits
+until that reaches it on the new host, and fails if it does not.
 
 A migration that cannot be carried out now is refused, with the reason. With
 --when-possible it is accepted and waits. Use that for each VM of a strict
@@ -126,6 +127,7 @@ func (a *app) showArrival(ctx context.Context, to *target, vm client.VMDetail) (
 		a.progress(fmt.Sprintf("%s is on %s, and stays shut off.", vm.Name, host))
 	default:
 		a.progress(fmt.Sprintf("%s runs on %s.", vm.Name, host))
+		return a.waitVerified(ctx, to, vm)
 	}
 	return nil
 }

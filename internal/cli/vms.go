@@ -289,6 +289,9 @@ func (a *app) showVMFields(v client.VM) {
 	if m := v.Migration; m != nil && (m.Result != "moved" || m.To == v.Owner) { // Otherwise it has failed over since.
 		a.printField("Migration", migrationText(v.Migration))
 	}
+	if v.Verification != nil {
+		a.printField("Verified", verificationText(v.Verification))
+	}
 	if v.Incident != "" {
 		a.printField("Incident", string(v.Incident))
 	}

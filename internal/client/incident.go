@@ -108,6 +108,10 @@ type IncidentVM struct {
 	// Hold are the result of later events.
 	Target     haven.HostID `json:"target,omitempty"`
 	Superseded bool         `json:"superseded,omitempty"`
+	// Guest is the latest result of verifying its guest after this incident's restart, as in Verification.Result.
+	// GuestText also says what Haven then did. It is set as soon as the verification begins.
+	Guest     string `json:"guest,omitempty"`
+	GuestText string `json:"guest_text,omitempty"`
 	// StateText says what became of it in this incident. HoldText is Hold in plain words.
 	StateText string `json:"state_text,omitempty"`
 	HoldText  string `json:"hold_text,omitempty"`

@@ -40,8 +40,10 @@ type Maintenance struct {
 	Protected bool `json:"protected,omitempty"`
 	// Left lists the VMs that are still on the host.
 	Left []LeftVM `json:"left,omitempty"`
-	// Empty is set if no VM is on the host and the host confirms that, so it can safely be rebooted or powered off,
-	// unless WhyNeeded gives a reason.
+	// Awaited lists the VMs that have left, but whose guests are still being verified or are cut off.
+	Awaited []AwaitedGuest `json:"awaited,omitempty"`
+	// Empty is set if no VM is on the host, the host confirms that, and none is Awaited. It can then safely be rebooted
+	// or powered off, unless WhyNeeded gives a reason.
 	Empty bool `json:"empty,omitempty"`
 	// Ceph is why the Ceph daemons on the host should not stop now.
 	Ceph string `json:"ceph,omitempty"`

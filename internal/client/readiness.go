@@ -161,6 +161,7 @@ const (
 	CauseNoNetworkTarget Cause = "no-host-with-network"
 	CauseNetworkUnheard  Cause = "network-probe-silent"
 	CauseNetworkLocal    Cause = "network-local-to-host"
+	CauseGuestWasCutOff  Cause = "guest-was-cut-off"
 )
 
 // Causes that concern a cloud manager.

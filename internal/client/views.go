@@ -87,6 +87,8 @@ type Host struct {
 	Load      haven.HostLoad    `json:"load"`
 	// GuestNetworks has the state of the networks that protected VMs use.
 	GuestNetworks []GuestNetwork `json:"guest_networks,omitempty"`
+	// CutOffMarks lists the networks for which the host is the last choice, because it has cut a guest off.
+	CutOffMarks []CutOffMark `json:"cut_off_marks,omitempty"`
 	// Networks lists the networks that VMs can use on the host. It is nil if the host did not report them.
 	Networks    []string     `json:"networks,omitzero"`
 	Refuses     string       `json:"refuses,omitempty"` // why the host accepts no new VMs, if so
@@ -196,6 +198,8 @@ type VM struct {
 	// hosts lack. Only the master knows these, and only for protected VMs that are to run.
 	Failover         FailoverState     `json:"failover,omitempty"`
 	FailoverProblems []FailoverProblem `json:"failover_problems,omitempty"`
+	// Verification is that of the restart or migration that began its present run on this host, or nil.
+	Verification *Verification `json:"verification,omitempty"`
 	// Readiness says whether the VM would be restarted. Unlike Failover, it also considers fencing, the quorum and capacity.
 	Readiness *VMReadiness `json:"readiness,omitempty"`
 	// Guest says whether its guest works. It is nil for a VM that does not run, unless that is in a crash loop.

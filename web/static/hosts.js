@@ -35,6 +35,10 @@ function pathCell(id, kind, older) {
   return paths.map((path) => el("div", { class: "path", title: path.text }, word(text(path), PATH_TONES[path.state])));
 }
 
+/** @param {{problem: string, test?: string}} mark */
+const markRemark = ({ problem, test }) => `${problem} here, so this host is the last choice for that network until traffic reaches a guest on it.` +
+  (test ? ` Repair the network, and run: ${test}` : "");
+
 // remarks are what an operator should know of a host that its columns do not tell.
 export function remarks(host) {
   return [
@@ -42,6 +46,8 @@ export function remarks(host) {
       (host.maintenance.empty ? ". No VMs are left on it." : ""),
     host.maintenance?.ceph && `Do not reboot it or power it off yet: ${host.maintenance.ceph}.`,
     host.maintenance?.serves && `Do not reboot it or power it off yet: ${host.maintenance.serves}.`,
+    host.maintenance?.awaited && `Do not reboot it or power it off yet: ${host.maintenance.awaited[0].why}.`,
+    ...(host.cut_off_marks || []).map(markRemark),
     host.hold && !host.summary && `On hold (${host.hold.reason}): ${host.hold.detail}`,
     host.quarantine && (host.quarantine_text || `Gets no VMs: ${host.quarantine}`),
     host.wrong_device && `Haven will not fence it: ${host.wrong_device_text || host.wrong_device}`,

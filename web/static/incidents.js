@@ -50,6 +50,7 @@ import { plural, when } from "./words.js";
  * @property {string} [reported_at]
  * @property {boolean} [awaits_proof]
  * @property {string} [state_text]
+ * @property {string} [guest_text] whether its guest worked after the restart, and what Haven then did
  * @property {Hold} [hold]
  * @property {string} [hold_text]
  * @property {string} [explanation]
@@ -141,6 +142,7 @@ function vmTable(vms) {
     { head: "VM", cell: (vm) => link("vms/" + vm.vm, vm.name) },
     { head: "Host", cell: (vm) => vm.owner && link("hosts/" + vm.owner, vm.owner) },
     { head: "State", cell: (vm) => vm.state_text || (vm.awaits_proof ? "waiting until its host is confirmed off" : label(vm.status || vm.phase)) },
+    ...(vms.some((vm) => vm.guest_text) ? [{ head: "Guest", cell: (/** @type {IncidentVM} */ vm) => vm.guest_text }] : []),
     ...(vms.some((vm) => vm.hold) ? [{ head: "Why it waits", cell: (/** @type {IncidentVM} */ vm) => vm.hold_text || vm.hold?.detail }] : []),
   ], { noun: "VM", pageSize: 25 });
 }

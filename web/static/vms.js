@@ -109,6 +109,7 @@ function one(id) {
       ["Guest", vm.guest && [guestState(vm.guest), vm.guest.state !== "not-working" && vm.guest.detail && dim(": " + vm.guest.detail)]],
       ["Incident", vm.incident && link("incidents/" + vm.incident, "Show the incident")],
       ["Failover", vm.readiness ? vmReadiness(vm.readiness) : vm.failover], ["UEFI and TPM state replicated", vm.firmware_saved && when(vm.firmware_saved)],
+      ["Verification", vm.verification && `After its ${vm.verification.move}, ${vm.verification.text}`],
       ["Tied to its host", (vm.obstacles || []).map((o) => o.why).join("; ")]),
     outagesSection(id),
     section("Policy", table("Policy of " + vm.name, ["Setting", "Value", "Source"], policyWords(policy).map(([name, title, text]) => ({ key: name, cells: [title, text || unsaid(name), dim(sourceText((policy.from || {})[name]))] }))),

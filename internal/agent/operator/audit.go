@@ -251,7 +251,7 @@ func (au *Audit) Entries() []client.Audit {
 			if what, with, ok := strings.Cut(v.What, " {"); ok { // An escaped path has no space or brace.
 				v.What, v.With = what, "{"+with
 			}
-			v.Sentence, v.DetailText = s.AuditSentence(act), act.Detail
+			v.Sentence, v.DetailText = s.AuditSentence(act), cmp.Or(act.Detail, act.Guest.Text())
 			out = append(out, v)
 		}
 	})

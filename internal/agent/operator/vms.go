@@ -89,7 +89,8 @@ func (cm *Commands) requestMigration(ctx context.Context, c *api.Call, q client.
 	if !q.Cancel && cm.isStoppedVM(name) {
 		return cm.onVM(ctx, name, q, cm.d.MasterServer.MoveStopped)
 	}
-	ask := ledger.AskMove{Cancel: q.Cancel, Request: ledger.MoveRequest{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
+	// The request has the time of its audit entry, by which the result of its verification finds that entry.
+	ask := ledger.AskMove{Cancel: q.Cancel, Request: ledger.MoveRequest{To: q.To, By: q.By, Reason: q.Reason, At: c.At}}
 	if len(found) == 0 {
 		return cm.requestUnprotectedMigration(ctx, name, ask, q)
 	}

@@ -25,6 +25,8 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 			b.note(Fail, p.Hosts, p.Detail, "Nobody can reach a guest whose network is down.", p.Fix+".")
 		case p.Cause == client.CauseNetworkDown, p.Cause == client.CauseNetworkUnheard:
 			b.note(Warn, p.Hosts, p.Detail, "Nobody can reach a guest whose network is down.", p.Fix+".")
+		case p.Cause == client.CauseGuestWasCutOff:
+			b.note(Warn, p.Hosts, p.Detail, "Planned work sends that host no VMs of that network.", p.Fix+".")
 		case p.Cause == client.CauseNetworkLocal:
 			b.note(Warn, p.Hosts, p.Detail, "Each host has its own network of that name.", p.Fix+".")
 		case p.Cause == client.CauseSmallReserve:

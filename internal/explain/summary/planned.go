@@ -130,6 +130,9 @@ func (f Facts) ofMaintenance(h client.Host) client.Summary {
 	if h.VMs > 0 && h.Connected {
 		s.Affected += fmt.Sprintf(" %s still on the host.", plain.Count(h.VMs, "VM")+plain.SingularOrPlural(h.VMs, " is", " are"))
 	}
+	if len(m.Awaited) > 0 {
+		s.Affected += fmt.Sprintf(" Do not reboot it or power it off yet: %s.", m.Awaited[0].Why)
+	}
 	switch {
 	case h.Removing:
 		s.Title = fmt.Sprintf("%s is being removed", h.Host)

@@ -76,7 +76,8 @@ func Risks(st client.Status) (all []Risk) {
 		}
 	}
 	for _, p := range st.Readiness.Problems {
-		failedPart := p.Level == client.LevelWarning && (p.Cause == client.CauseFenceDevice || p.Cause == client.CauseNetworkDown)
+		partCauses := []client.Cause{client.CauseFenceDevice, client.CauseNetworkDown, client.CauseGuestWasCutOff}
+		failedPart := p.Level == client.LevelWarning && slices.Contains(partCauses, p.Cause)
 		if p.Level != client.LevelBlocking && !failedPart {
 			continue
 		}

@@ -20,6 +20,8 @@ type Networks struct {
 	Offline map[haven.HostID][]string
 	// Separable has the networks that end at their host, and whose VMs no rule keeps together.
 	Separable []recovery.LocalNetwork
+	// Marked has the hosts that are the last choice for a network, because they have cut a guest off.
+	Marked []recovery.CutOffHost
 }
 
 const fixUplink = "Check the cable, the switch port and the VLANs of {host}"
@@ -50,7 +52,19 @@ func networkFindings(f Facts) (all []finding) {
 	for _, n := range f.Networks.Separable {
 		all = append(all, separableFinding(n))
 	}
+	for _, mark := range f.Networks.Marked {
+		all = append(all, markFinding(mark))
+	}
 	return append(all, risks...)
+}
+
+func markFinding(mark recovery.CutOffHost) finding {
+	detail := mark.Problem + " there, so the host is the last choice for that network"
+	fix := "Check the firewall, the bridge and the VLANs of {host}. The warning ends when traffic reaches a guest there"
+	if mark.Test != "" {
+		fix += ". To move one there: " + mark.Test
+	}
+	return blocking(client.CauseGuestWasCutOff, mark.Host, detail, fix).withLevel(client.LevelWarning)
 }
 
 func (n Networks) lostOn(host haven.HostID) (finding, bool) {

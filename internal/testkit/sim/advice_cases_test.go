@@ -225,6 +225,18 @@ func readinessAdvice() []adviceCase {
 			fault: func(d *desk) { d.BreakUplink(d.At(2), sim.NoCarrier); d.BreakUplink(d.At(3), sim.NoCarrier) }, repair: repairAll,
 		},
 		{
+			name: "a host has cut a guest off", shows: []any{client.CauseGuestWasCutOff}, slow: true,
+			setUp: func(s *sim.Scenario) { s.GuestNetwork = true },
+			fault: func(d *desk) {
+				d.h = d.At(2)
+				d.World.SetGuest(sim.VMID(1), world.Guest{Clients: []world.Client{{}}})
+				d.BreakBridge(d.h, world.DropsIP)
+				d.Sleep(2 * time.Minute)
+				d.expect("haven vm migrate vm1 {host} --wait", 1, "the guest was cut off on {host}")
+			},
+			repair: func(d *desk) { d.BreakBridge(d.h, "") }, run: "haven vm migrate vm1 {host}",
+		},
+		{
 			name: "guests' switch fails", shows: []any{client.CauseNetworkUnheard}, setUp: func(s *sim.Scenario) { withGuestNetwork(s, "probe: true") },
 			fault: func(d *desk) { d.BreakUplink(d.At(2), sim.DropsFrames); d.BreakUplink(d.At(3), sim.DropsFrames) }, repair: repairAll,
 		},

@@ -143,6 +143,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 		f.Upgrading = s.Level < ledger.PulledPlugLevel
 		policy := &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action}
 		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, policy), Separable: recovery.SeparableNeighbours(s, in, policy)}
+		f.Networks.Marked = recovery.MarkedHosts(s)
 		f.Unconfigured = slices.DeleteFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
 	})
 	p := pl.placementsOf(m)

@@ -27,7 +27,8 @@ func (vw *Views) addNetworkProblem(v *client.VM, s *ledger.State, vm *ledger.VM,
 	if in := vw.guestInput(); in != nil {
 		v.NetworkProblem, v.NetworkResponse = recovery.NetworkStatus(s, vm, in, cfg)
 	}
-	if m := vm.Migration; m != nil && m.Request.Cause == ledger.MoveNetwork && m.Result == ledger.MoveWaits && v.NetworkProblem == "" {
+	isCutOff := v.NetworkProblem != "" || vm.CurrentCutOff() != nil
+	if m := vm.Migration; m != nil && m.Request.Cause == ledger.MoveNetwork && m.Result == ledger.MoveWaits && !isCutOff {
 		v.Migration = nil // The network is back, so the migration is no longer needed.
 	}
 }

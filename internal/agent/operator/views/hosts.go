@@ -44,7 +44,7 @@ func (r *viewBuilder) describedHost(id haven.HostID, newest *ledger.Incident) cl
 		in := r.bareIncident(newest)
 		latest = &in
 	}
-	v.GuestNetworks = r.vw.guestNetworks(id)
+	v.GuestNetworks, v.CutOffMarks = r.vw.guestNetworks(id), cutOffMarks(r.s, r.s.Hosts[id])
 	v.Summary, v.ExplanationText, v.HoldText = r.facts.OfHost(v, latest), v.Explanation, holdText(r.s, v.Hold)
 	v.QuarantineText, v.WrongDeviceText, v.Devices = v.Quarantine, v.WrongDevice, DescribeDevices(v.Devices)
 	return v
@@ -286,8 +286,9 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	}
 	v.Ceph = rep.Ceph.After(time.Since(rep.At)).Obstacle()
 	v.Serves = recovery.Serves(vw.d.Planner.ServedStorage()[h.ID])
+	v.Awaited = vw.awaitedGuests(s, h)
 	// The host's inventory must be empty too: it may run a VM that the ledger places elsewhere.
-	v.Empty = len(v.Left) == 0 && inv.Complete &&
+	v.Empty = len(v.Left) == 0 && len(v.Awaited) == 0 && inv.Complete &&
 		!slices.ContainsFunc(inv.VMs, func(i haven.VMInfo) bool { return i.State.Present() })
 	return v
 }

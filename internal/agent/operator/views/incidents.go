@@ -111,6 +111,7 @@ func (r *viewBuilder) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 	for _, vm := range vmsFreedBy(r.s, in) {
 		v := freedVM(vm, in.ID)
 		v.Crashes = r.crashesAfter(in, vm)
+		r.vw.addRestartedGuest(&v, r.s, in, vm)
 		v.Superseded = vm.Incident != in.ID && (vm.Phase != ledger.PhaseOwned || (v.Target == "" && !in.Open()))
 		all = append(all, v)
 	}

@@ -35,7 +35,7 @@ func (r *viewBuilder) clusterOutage(c *ledger.ClusterOutage) client.Incident {
 	}
 	down, unproved := outage.VMs(r.s, c)
 	for _, a := range append(down, outage.RestartedAfter(r.s, c)...) {
-		in.VMs = append(in.VMs, withOutage(incidentVM(a.VM), a.Outage))
+		in.VMs = append(in.VMs, withGuestAfter(withOutage(incidentVM(a.VM), a.Outage), a.VM, a.Outage))
 	}
 	for _, vm := range unproved {
 		v := incidentVM(vm)

@@ -40,6 +40,7 @@ func (vw *Views) VMs() []client.VM {
 			assessed.Describe(&v)
 			vw.addNetworkProblem(&v, s, vm, &cfg)
 			describeFirmware(&v, vm)
+			v.Verification = verificationView(vm)
 			addTrouble(&v, s, vm, time.Now())
 			v.Backups = backupsView(vm.SnapshotMetadata)
 			v.Remediations, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
@@ -266,6 +267,7 @@ func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
 	v := client.VM{
 		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
 		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(vm), ToMove: vm.MoveRequest != nil,
+		Verification: verificationView(vm),
 	}
 	v.NotProtected, v.Why = vw.whyUnprotected(s, haven.VMInfo{
 		ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy,

@@ -1,0 +1,92 @@
+package views
+
+import (
+	"fmt"
+
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/gueststatus"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// verificationView returns the verification of a VM's present run, or nil.
+func verificationView(vm *ledger.VM) *client.Verification {
+	v := vm.CurrentVerification()
+	if v == nil || !vm.Runs() {
+		return nil
+	}
+	view := &client.Verification{
+		Move: string(gueststatus.Restarted), From: v.From, Host: v.Host, BegunAt: v.BegunAt,
+		InUse: vm.Baseline.InUse(), Result: string(v.Result), Text: v.Outcome().Text(),
+	}
+	if v.FollowsMigration() {
+		view.Move = string(gueststatus.Migrated)
+	}
+	if v.Earlier != nil {
+		view.Text += fmt.Sprintf("; before that, it was cut off from %s on %s", v.Earlier.Path.Network, v.Earlier.Host)
+	}
+	return view
+}
+
+// recoveryFacts returns the master's latest input and its settings. On any other agent, the input knows no host.
+func (vw *Views) recoveryFacts() (*recovery.Input, *recovery.Config) {
+	cfg := vw.d.Master.RecoveryConfig()
+	if term := vw.d.Master.CurrentTerm(); term != nil && term.LastInput() != nil {
+		return term.LastInput(), &cfg
+	}
+	return &recovery.Input{}, &cfg
+}
+
+// awaitedGuests returns the guests for which a host in maintenance must stay up.
+func (vw *Views) awaitedGuests(s *ledger.State, h *ledger.Host) (all []client.AwaitedGuest) {
+	guests := s.AwaitedGuests(h)
+	if len(guests) == 0 {
+		return nil
+	}
+	in, cfg := vw.recoveryFacts()
+	for _, vm := range guests {
+		why, final := recovery.AwaitedGuest(s, vm, in, cfg)
+		all = append(all, client.AwaitedGuest{VM: vm.ID, Name: vm.Name, Why: why, NeedsOperator: final})
+	}
+	return all
+}
+
+// cutOffMarks returns the marks of a host, which may be nil.
+func cutOffMarks(s *ledger.State, h *ledger.Host) (all []client.CutOffMark) {
+	if h == nil {
+		return nil
+	}
+	for _, mark := range recovery.MarksOf(s, h) {
+		all = append(all, client.CutOffMark{Network: mark.Network.String(), Problem: mark.Problem, Test: mark.Test})
+	}
+	return all
+}
+
+// addRestartedGuest adds to an incident's VM whether its guest worked after the restart, and what Haven then did.
+func (vw *Views) addRestartedGuest(v *client.IncidentVM, s *ledger.State, incident *ledger.Incident, vm *ledger.VM) {
+	guest := incident.RestartedGuest(vm.ID)
+	if guest == nil {
+		return
+	}
+	v.Guest, v.GuestText = string(guest.Restarted.Result), guest.Restarted.Text()
+	if later := guest.Migrated; later.Host != "" {
+		v.Guest = string(later.Result)
+		v.GuestText += fmt.Sprintf(". The VM then migrated to %s, and %s", later.Host, later.Text())
+	}
+	current := vm.CurrentVerification()
+	isStillCutOff := v.Guest == string(gueststatus.ResultCutOff) && vm.CurrentCutOff() != nil
+	if isStillCutOff && current != nil && current.Incident == incident.ID {
+		in, cfg := vw.recoveryFacts()
+		response, _ := recovery.CutOffResponse(s, vm, in, cfg)
+		v.GuestText += ". " + response
+	}
+}
+
+// withGuestAfter adds to a VM of a cluster outage whether its guest worked after the restart that ended the outage.
+// That is known only until the VM moves again.
+func withGuestAfter(v client.IncidentVM, vm *ledger.VM, o ledger.Outage) client.IncidentVM {
+	if last := vm.Verification; last != nil && !last.FollowsMigration() && last.BegunAt.Equal(o.Until) {
+		v.Guest, v.GuestText = string(last.Result), last.Outcome().Text()
+	}
+	return v
+}
