@@ -9,8 +9,8 @@ const (
 	attemptsInVain  = 4
 	minAttemptPause = 15 * time.Second // closer frames are one attempt
 	maxAttemptPause = 65 * time.Second
-	// farewell is the beginning of a silence, in which every guest may still finish its exchanges.
-	farewell = 30 * time.Second
+	// closingTime is the beginning of a silence, in which every guest may still finish its exchanges.
+	closingTime = 30 * time.Second
 )
 
 const (
@@ -65,7 +65,7 @@ func (a *attempts) miss(tried bool, silence, patience time.Duration, inUse bool)
 	if tried && silence > minAttemptPause {
 		a.sinceLast = 0
 	}
-	isNewAttempt := tried && silence > farewell && (a.count == 0 || a.sinceCounted >= minAttemptPause)
+	isNewAttempt := tried && silence > closingTime && (a.count == 0 || a.sinceCounted >= minAttemptPause)
 	if isNewAttempt {
 		a.count++
 		a.sinceCounted = 0

@@ -213,7 +213,7 @@ func TestGuestThatSendsInVainAnywayIsExempt(t *testing.T) {
 	h.until(alarm, syslog)
 }
 
-func TestOnePacketEndsAFalseAlarmForGood(t *testing.T) {
+func TestOnePacketEndsAFalseAlarmPermanently(t *testing.T) {
 	h := busyHost(t, pinged, syslog)
 	h.run(24*time.Hour, syslog, every(1024*time.Second, pinged))
 	h.wantAlarms(1)

@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-// A non-voter has no ledger, and samples its guests only once the master has told it about them. Its list of guests
+// A non-voter has no ledger, and samples its guests only once it has their records from the master. Its list of guests
 // does not change when the master does, and must reach the successor all the same.
 func TestGuestsOfNonVoterReachEveryMaster(t *testing.T) {
 	withMessages(t, 6, func(s *sim.Scenario) { s.GuestNetwork = true }, func(r reader) {
