@@ -23,6 +23,8 @@ type ImageLocks interface {
 	InUse(ctx context.Context, paths []string) (string, error)
 	// KeepOwners keeps libvirt from changing the files' owners until release is called.
 	KeepOwners(ctx context.Context, paths []string) (release func() error, err error)
+	// SetAside renames the images that exist. If a QEMU has one open, it renames none and returns that one.
+	SetAside(ctx context.Context, paths []string) (inUse string, err error)
 }
 
 // lockTestTimeout bounds the test of image locks before a start.
@@ -48,6 +50,10 @@ func (c *Client) refuseLocked(ctx context.Context, l *lv.Libvirt, xml string) er
 	if path == "" {
 		return nil
 	}
+	return lockedError(path)
+}
+
+func lockedError(path string) error {
 	return &Error{Op: "start VM", Kind: ErrLocked, Err: fmt.Errorf(`another process holds QEMU's "write" lock on %s`, path)}
 }
 

@@ -21,6 +21,8 @@ func (h imageHook) KeepOwners(_ context.Context, paths []string) (func() error, 
 	return func() error { return nil }, h(paths)
 }
 
+func (h imageHook) SetAside(context.Context, []string) (string, error) { return "", nil }
+
 func withImages(h imageHook) func(*Options) { return func(o *Options) { o.Images = h } }
 
 func TestStartGoesOnIfItsExclusiveImagesCannotBeTested(t *testing.T) {

@@ -66,7 +66,7 @@ func (c *Client) readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Sour
 	}
 	s.full, s.migratable = full, live
 	var chains []Drive
-	merged, err := mergeLiveDevices(stored, live)
+	merged, err := restartDefinition(stored, live)
 	if err == nil {
 		chains, err = Drives([]byte(full))
 	}
@@ -92,6 +92,18 @@ func (c *Client) readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Sour
 	}
 	s.SHA = DefinitionSHA(described)[:16]
 	return s, nil
+}
+
+// restartDefinition merges the two definitions of an active domain. A domain that is not persistent has the overlays
+// of its transient disks in both.
+func restartDefinition(stored, live string) (_ string, err error) {
+	if stored, err = withoutTransientOverlays(stored); err != nil {
+		return "", err
+	}
+	if live, err = withoutTransientOverlays(live); err != nil {
+		return "", err
+	}
+	return mergeLiveDevices(stored, live)
 }
 
 // backupFiles reads the files of a domain's backup job from its state file. libvirt would log an error

@@ -230,6 +230,9 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 	if err := c.refuseLocked(ctx, l, xml); err != nil {
 		return err
 	}
+	if err := c.setOverlaysAside(ctx, p.Name, xml); err != nil {
+		return err
+	}
 	if o.Resume && c.endedWithSave(l, d) {
 		if !send(remarks) {
 			return haven.ErrUnavailable

@@ -23,6 +23,7 @@ const (
 const (
 	opInUse      = "in-use"
 	opKeepOwners = "keep-owners"
+	opSetAside   = "set-aside"
 	opUnsquashed = "unsquashed" // The host's name comes before the paths.
 	opWatch      = "watch"      // The paths come as input.
 )
@@ -46,6 +47,8 @@ func (f Files) ChildMain(ctx context.Context, args []string, in io.Reader, out i
 	switch {
 	case len(args) > 0 && args[0] == opInUse:
 		return reply(f.InUse(ctx, args[1:]))
+	case len(args) > 0 && args[0] == opSetAside:
+		return reply(f.SetAside(ctx, args[1:]))
 	case len(args) > 1 && args[0] == opUnsquashed:
 		return reply(f.Unsquashed(ctx, args[1], args[2:]))
 	case len(args) > 0 && args[0] == opWatch:
@@ -76,7 +79,17 @@ func NewChildren(command ...string) *Children {
 
 // InUse is [Files.InUse].
 func (c *Children) InUse(ctx context.Context, paths []string) (string, error) {
-	p, err := c.start(opInUse, paths)
+	return c.run(ctx, opInUse, paths)
+}
+
+// SetAside is [Files.SetAside].
+func (c *Children) SetAside(ctx context.Context, paths []string) (inUse string, err error) {
+	return c.run(ctx, opSetAside, paths)
+}
+
+// run runs an operation that has one answer.
+func (c *Children) run(ctx context.Context, op string, paths []string) (string, error) {
+	p, err := c.start(op, paths)
 	if err != nil {
 		return "", err
 	}

@@ -84,14 +84,23 @@ func testUsage(path string) (u Usage, err error) {
 
 // testUsageAs is testUsage with the file permissions of another user.
 func testUsageAs(path string, uid, gid int) (u Usage, err error) {
+	err = asUser(uid, gid, func() (err error) {
+		u, err = testUsage(path)
+		return err
+	})
+	return u, err
+}
+
+// asUser calls do with the file permissions of another user.
+func asUser(uid, gid int, do func() error) (err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		runtime.LockOSThread() // The thread stays locked, so no other goroutine gets its permissions.
 		if err = errors.Join(unix.Setfsgid(gid), unix.Setfsuid(uid)); err == nil {
-			u, err = testUsage(path)
+			err = do()
 		}
 	}()
 	<-done
-	return u, err
+	return err
 }

@@ -25,8 +25,23 @@ import (
 // WritableDisks identifies the disks to which a VM on this host writes. Backing files, read-only
 // disks and the bases of transient disks are left out. It fails when libvirt or the storage does
 // not answer.
+//
+// The overlay of a transient disk is a new file at each start, so its path identifies it.
 func (n Needs) WritableDisks(ctx context.Context, xml []byte) ([]haven.WritableDisk, error) {
-	return writableDisks(xml, func(s *libvirtxml.DomainDiskSource) ([]haven.WritableDisk, error) { return n.identifyImage(ctx, s) })
+	disks, err := writableDisks(xml, func(s *libvirtxml.DomainDiskSource) ([]haven.WritableDisk, error) { return n.identifyImage(ctx, s) })
+	if err != nil {
+		return nil, err
+	}
+	overlays, err := libvirt.TransientOverlays(string(xml))
+	for _, overlay := range overlays {
+		name := path.Clean(overlay)
+		id := n.fallbackIdentity(name)
+		if n.declaredShared(name) {
+			id = diskid.Remote(name)
+		}
+		disks = append(disks, haven.WritableDisk{Name: name, ID: id})
+	}
+	return disks, err
 }
 
 // fileByPath identifies an image file by its path. It returns nil for other images.

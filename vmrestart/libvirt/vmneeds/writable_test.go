@@ -56,7 +56,7 @@ func TestWritableDisksConflictOnlyOnTheSameData(t *testing.T) {
 		"common backing file":  {a: file(dir+"/a", base), b: file(dir+"/b", base), conflict: never},
 		"read-only":            {a: file("/p/v", ""), b: file("/p/v", "<readonly/>"), conflict: never},
 		"CD":                   {a: libvirttest.CDROM("/p/v"), b: libvirttest.CDROM("/p/v"), conflict: never},
-		"transient disks":      {a: file("/p/v", "<transient/>"), b: file("/p/v", "<transient/>"), conflict: never},
+		"transient disk":       {a: file("/p/v", "<transient/>"), b: file("/p/v", ""), conflict: never},
 		"shareable":            {a: file("/p/v", "<shareable/>"), b: file("/p/v", "<shareable/>"), conflict: never},
 		"shareable for one":    {a: file("/p/v", "<shareable/>"), b: file("/p/v", ""), conflict: anyHost},
 		"NVDIMM":               {a: memory("nvdimm", "shared", ""), b: memory("nvdimm", "shared", ""), conflict: anyHost},
@@ -106,6 +106,20 @@ func TestWritableDisksConflictOnlyOnTheSameData(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestTransientDisksConflictOnlyUnderOneVMName(t *testing.T) {
+	overlay := func(name string) haven.WritableDisk {
+		xml := "<domain><name>" + name + "</name><devices><disk type='file'><source file='/p/v'/><transient/></disk></devices></domain>"
+		disks, err := Needs{SharedPaths: []string{"/p"}}.WritableDisks(t.Context(), []byte(xml))
+		if err != nil || len(disks) != 1 {
+			t.Fatalf("WritableDisks() = %v, %v", disks, err)
+		}
+		return disks[0]
+	}
+	if got := overlay("web"); got.ID != diskid.Remote("/p/v.TRANSIENT-web") || got.ID == overlay("db").ID {
+		t.Errorf("the overlay is %+v", got)
 	}
 }
 

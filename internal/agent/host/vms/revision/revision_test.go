@@ -131,6 +131,7 @@ func TestStartIsRefusedIfANewerImageExists(t *testing.T) {
 		"other images":                  {"a.img b.img", "a.img", "b.1>b.img a.2", false, ""},
 		"a snapshot":                    {"a.img", "a.img", "any-name>a.img", true, "any-name"},
 		"two snapshots":                 {"a.img", "a.img", "a.1>a.img a.img a.2>a.1", false, "a.2"},
+		"a transient clone":             {"a.img", "a.img", "a.img.TRANSIENT-web>a.img", false, ""},
 		"an old overlay":                {"a.img", "a.img", "a.1>a.img a.img", false, ""},
 		"a leftover beside an idle VM":  {"a.img a.1>a.img", "a.img", "", false, ""},
 		"a leftover that is used again": {"a.img a.1>a.img", "a.img", "a.1", false, "a.1"},

@@ -67,7 +67,7 @@ func (h Host) newerImages(ctx context.Context, drives []libvirt.Drive) (found []
 		}
 		own = append(own, chain.Path)
 		for _, image := range chain.Overlays {
-			if image.Modified >= chain.Modified {
+			if image.Modified >= chain.Modified && !libvirt.IsTransientOverlay(image.Path) {
 				found = append(found, newerImage{image, d.Target, chain.Path, false})
 			}
 		}
