@@ -155,17 +155,24 @@ func (s *site) ledgerBackup(h *lab.Host) *ledger.State {
 // replicated waits until the ledger holds the firmware state that a guest has on its host.
 func (s *site) replicated(h *lab.Host, g *lab.Guest, nvram, tpm bool) {
 	s.t.Helper()
-	text, err := os.ReadFile(filepath.Join(h.ConfigDir, "gossip.key"))
-	s.ok(err)
-	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(text)))
-	s.ok(err)
-	location, id, began := firmwareOn(h, g), haven.VMID(g.UUID), time.Now()
+	location := firmwareOn(h, g)
 	if !nvram {
 		location.NVRAM = ""
 	}
 	if !tpm {
 		location.TPMDir = ""
 	}
+	s.replicatedFrom(h, g, location)
+}
+
+// replicatedFrom is replicated for the state at a given location.
+func (s *site) replicatedFrom(h *lab.Host, g *lab.Guest, location firmware.Location) {
+	s.t.Helper()
+	text, err := os.ReadFile(filepath.Join(h.ConfigDir, "gossip.key"))
+	s.ok(err)
+	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(text)))
+	s.ok(err)
+	id, began := haven.VMID(g.UUID), time.Now()
 	s.eventually(2*time.Minute, "the firmware state of "+g.Name+" to be replicated", func() bool {
 		vm := s.ledgerBackup(h).VMs[id]
 		if vm == nil || !vm.Firmware.Current() {

@@ -147,6 +147,8 @@ type Client struct {
 	migrationConns, migrationControlConns *pool
 	// storage is for starts and refreshes of storage pools, which may hang.
 	storage *pool
+	// firmwareReservations has its own lock.
+	firmwareReservations firmwareReservations
 	// precheckLock is held while a call of PrecheckMigration is in libvirtd.
 	precheckLock chan struct{}
 

@@ -24,6 +24,8 @@ type MigrateOptions struct {
 	// Data is where the target's QEMU listens, such as tcp://10.0.0.2 or unix:///run/y.sock,
 	// when not tunnelled; empty leaves it to the target's libvirtd, which names its host.
 	Data string
+	// NVRAM, if set, is the file in which the VM keeps its UEFI variables on the target, in place of its present one.
+	NVRAM string
 }
 
 // migrateFlags apply to every migration. The VM arrives paused: when the target's last answer is lost,
@@ -126,10 +128,17 @@ func migrate(l *lv.Libvirt, id haven.VMID, o MigrateOptions, send func() bool) (
 	if err != nil {
 		return false, err
 	}
+	flags, params := o.arguments()
+	if o.NVRAM != "" {
+		definitions, err := nvramParams(l, d, o.NVRAM)
+		if err != nil {
+			return false, err
+		}
+		params = append(params, definitions...)
+	}
 	if !send() {
 		return false, haven.ErrUnavailable
 	}
-	flags, params := o.arguments()
 	_, err = l.DomainMigratePerform3Params(d, lv.OptString{o.To}, params, nil, flags)
 	if !answered(err) {
 		return lv.DomainState(before) == lv.DomainRunning, err

@@ -26,6 +26,10 @@ func (f realFirmware) Locate(ctx context.Context, xml []byte) (firmware.Location
 	return firmware.Location{NVRAM: nvram, TPMDir: tpmDir}, err
 }
 
+func (f realFirmware) ReserveFirmwarePath(id haven.VMID, path string) string {
+	return f.virt.ReserveFirmwarePath(id, path)
+}
+
 // openVMParts sets up the parts that let a VM start on another host: the checks of its needs (what
 // it requires of a host, such as disks and networks), its firmware state, its snapshot metadata and
 // the start itself. d.Hypervisor.Probe must be set.

@@ -49,16 +49,35 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 			return hook.DirIn(files.DataDir).Save(s)
 		},
 		PlaceFirmware: func(ctx context.Context, xml []byte, state firmware.State) error {
-			nvram, tpmDir, err := virt.FirmwarePathsIn(xml)
+			state, err := stateToPlace(virt, xml, state)
 			if err != nil {
-				return err
-			}
-			if err := state.CheckPathsMatch(firmware.Location{NVRAM: nvram, TPMDir: tpmDir}, xml); err != nil {
 				return err
 			}
 			return store.Restore(ctx, state, false)
 		},
 	}
+}
+
+// stateToPlace fits a copy of firmware state to a VM that a user starts by hand. It fails if the copy would replace
+// another VM's files, because a hook cannot change the definition.
+func stateToPlace(virt *libvirt.Client, xml []byte, state firmware.State) (firmware.State, error) {
+	vm, err := libvirt.Parse(xml)
+	if err != nil {
+		return state, err
+	}
+	nvram, tpmDir, err := virt.FirmwarePathsIn(xml)
+	if err != nil {
+		return state, err
+	}
+	if state, err = state.For(vm.ID, firmware.Location{NVRAM: nvram, TPMDir: tpmDir}, xml); err != nil {
+		return state, err
+	}
+	was := state.Location().NVRAM
+	if other := virt.ReserveFirmwarePath(vm.ID, was); other != "" && was != firmware.OwnPath(was, vm.ID) {
+		return state, fmt.Errorf("the VM %s on this host also keeps its UEFI variables at %s; run 'virsh edit %s', and set <nvram> to %s",
+			other, was, vm.ID, firmware.OwnPath(was, vm.ID))
+	}
+	return state, state.Location().Reserve(virt, vm.ID)
 }
 
 // How long the result of a passed or failed hook test is cached. Each test leaves an error in libvirt's

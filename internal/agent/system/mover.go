@@ -120,6 +120,7 @@ func (m *libvirtMover) migrate(ctx context.Context, job transfer.Job, o libvirt.
 	parts.Go(func() { m.forwardToTarget(offering, ln, dial, disconnected) })
 	parts.Go(func() { m.watchProgress(offering, job.VM, job.Report) })
 	o.To = "qemu+unix:///system?socket=" + url.QueryEscape(path)
+	o.NVRAM = job.NVRAM
 	return m.MigrateAndHandOver(ctx, job.VM, o, connected, job.HandOver)
 }
 

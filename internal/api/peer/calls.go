@@ -48,7 +48,7 @@ type Calls struct {
 
 	// Before a migration: the master to the source, and the source to the target.
 	MigrationNeeds   *Endpoint[MigrationNeedsRequest, MigrationNeeds]
-	PrepareMigration *Endpoint[PrepareRequest, haven.NeedCheck]
+	PrepareMigration *Endpoint[PrepareRequest, Prepared]
 
 	// The master to a host, about a stopped VM.
 	StartDefined   *Endpoint[StoppedRequest, None]
@@ -143,7 +143,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.RestoreHistory = add[FinishMigrationRequest, None](c, "POST "+PathHistoryRestore, small, small, strict)
 
 	c.MigrationNeeds = add[MigrationNeedsRequest, MigrationNeeds](c, "POST "+PathMigrationNeeds, small, large, lenient)
-	c.PrepareMigration = add[PrepareRequest, haven.NeedCheck](c, "POST "+PathPrepareMigration, MaxOrderBytes, small, strict)
+	c.PrepareMigration = add[PrepareRequest, Prepared](c, "POST "+PathPrepareMigration, MaxOrderBytes, small, strict)
 
 	c.SignerChain = add[None, Chain](c, "GET "+PathSignerChain, 0, large, noRequest)
 	c.RenewCertificate = add[RenewRequest, Chain](c, "POST "+PathRenewCertificate, small, large, strict)

@@ -38,9 +38,19 @@ type MigrationFailure struct {
 }
 
 // PrepareRequest asks the target of a migration to prepare its storage pools and to verify the VM's
-// disks and CPU. The answer is a haven.NeedCheck.
+// disks and CPU. The answer is a [Prepared].
 type PrepareRequest struct {
 	VM    haven.VMID   `json:"vm"`
 	N     int          `json:"n"`
 	Needs []haven.Need `json:"needs"`
+}
+
+// NeedNVRAM is a need that only a PrepareRequest has. Its name is the path of the VM's UEFI variables.
+const NeedNVRAM haven.NeedKind = "uefi-variables"
+
+// Prepared says whether a VM may migrate to the host that answers.
+type Prepared struct {
+	haven.NeedCheck
+	// NVRAM is set if another VM there uses the path of a NeedNVRAM. The VM must arrive with this path instead.
+	NVRAM string `json:"nvram,omitempty"`
 }

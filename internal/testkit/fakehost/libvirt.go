@@ -129,6 +129,9 @@ func (adapter) FirmwarePaths(context.Context, []byte) (nvram, tpmDir string, err
 	return "", "", nil
 }
 
+// ReserveFirmwarePath finds no other VM: simulated VMs have no firmware state.
+func (adapter) ReserveFirmwarePath(haven.VMID, string) string { return "" }
+
 // SaveDefinition only names a file: nothing reads it.
 func (adapter) SaveDefinition(xml []byte) (string, error) {
 	return "/set-aside/" + libvirt.DefinitionSHA(xml)[:12] + ".xml", nil

@@ -16,6 +16,8 @@ import (
 // noFirmware is the real store on a host whose VMs have neither UEFI variables nor a TPM.
 type noFirmware struct{ *firmware.Store }
 
+func (noFirmware) ReserveFirmwarePath(haven.VMID, string) string { return "" }
+
 func (noFirmware) Locate(context.Context, []byte) (firmware.Location, error) {
 	return firmware.Location{}, nil
 }

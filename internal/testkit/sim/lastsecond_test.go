@@ -102,6 +102,8 @@ type withTPM struct {
 	dir string
 }
 
+func (withTPM) ReserveFirmwarePath(haven.VMID, string) string { return "" }
+
 func (w withTPM) Facts(ctx context.Context, xml []byte) (haven.VMFacts, error) {
 	facts, err := w.Hypervisor.Facts(ctx, xml)
 	facts.Needs.FirmwareState = true

@@ -20,6 +20,7 @@ import (
 // Firmware reads and writes the UEFI variables and TPM state of this host's VMs.
 type Firmware interface {
 	firmwaresync.Store
+	firmware.Reserver
 	Restore(ctx context.Context, state firmware.State, keepLocal bool) error
 	// Locate returns where this host keeps the firmware state of the VM that xml defines.
 	Locate(ctx context.Context, xml []byte) (firmware.Location, error)
@@ -38,7 +39,7 @@ func (od *Orders) RunFirmwareReplication(ctx context.Context) {
 	var tracking sync.WaitGroup // It must not wait for a master that does not answer.
 	defer tracking.Wait()
 	tracking.Go(func() { od.trackFirmwareSums(ctx) })
-	r := firmwaresync.Replicator{Store: od.d.Firmware, Locate: od.locateFirmware, Send: od.sendFirmware, Reading: od.firmwareReading, Log: od.d.Log}
+	r := firmwaresync.Replicator{Store: od.d.Firmware, Locate: od.d.locateFirmware, Send: od.sendFirmware, Reading: od.firmwareReading, Log: od.d.Log}
 	tick := time.NewTicker(firmwaresync.Interval)
 	defer tick.Stop()
 	for {
@@ -52,12 +53,12 @@ func (od *Orders) RunFirmwareReplication(ctx context.Context) {
 	}
 }
 
-func (od *Orders) locateFirmware(ctx context.Context, id haven.VMID) (firmware.Location, error) {
-	xml, err := od.d.Hypervisor.Definition(ctx, id)
+func (d *Deps) locateFirmware(ctx context.Context, id haven.VMID) (firmware.Location, error) {
+	xml, err := d.Hypervisor.Definition(ctx, id)
 	if err != nil {
 		return firmware.Location{}, err
 	}
-	return od.d.Firmware.Locate(ctx, xml)
+	return d.Firmware.Locate(ctx, xml)
 }
 
 // firmwareReading dates a state that was just captured.
@@ -77,7 +78,7 @@ func (od *Orders) trackFirmwareSums(ctx context.Context) {
 		if !od.hasReplicatedFirmware(id) {
 			return "", "", haven.ErrNotFound
 		}
-		l, err := od.locateFirmware(ctx, id)
+		l, err := od.d.locateFirmware(ctx, id)
 		return l.NVRAM, l.TPMDir, err
 	}
 	od.firmwareSums.Run(ctx, firmwaresum.Host{Inventory: inventory, Locate: locate, Uptime: od.d.Boottime})

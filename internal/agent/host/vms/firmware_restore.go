@@ -63,7 +63,7 @@ func (od *Orders) writeFirmware(ctx context.Context, id haven.VMID, sealed []byt
 	if err != nil {
 		return err
 	}
-	if err := state.CheckPathsMatch(here, xml); err != nil {
+	if state, err = state.For(id, here, xml); err != nil {
 		return err
 	}
 	if inv, _, _, _ := od.d.Inventory.Get(); inv.Has(id) != haven.No {

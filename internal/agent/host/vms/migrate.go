@@ -232,11 +232,12 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	q := l.request
 	log := mg.d.Log.With("vm", q.VM, "name", mg.d.Inventory.Name(q.VM), "to", q.To, "migration", q.N)
 	err := mg.awaitJob(ctx, l)
+	var nvram string
 	if err == nil {
-		err = mg.prepareTarget(ctx, q)
+		nvram, err = mg.prepareTarget(ctx, q)
 	}
 	if err == nil {
-		err = mg.withHistory(ctx, q, log, func() error { return mg.transfer(ctx, l, log) })
+		err = mg.withHistory(ctx, q, log, func() error { return mg.transfer(ctx, l, nvram, log) })
 	}
 	if err != nil && ctx.Err() != nil {
 		err = errors.Join(context.Cause(ctx), err)
@@ -249,8 +250,8 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	log.Info("migration ended", "error", err)
 }
 
-// transfer has libvirt migrate the VM, and the target resume it.
-func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logger) error {
+// transfer has libvirt migrate the VM, and the target resume it. nvram is as in transfer.Job.
+func (mg *Migrations) transfer(ctx context.Context, l *migration, nvram string, log *slog.Logger) error {
 	q := l.request
 	// Confirm at the last moment: the master that asked may have been replaced.
 	err := mg.confirm(ctx, q.VM, q.N, "")
@@ -264,7 +265,7 @@ func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logg
 	var convergence transfer.Convergence
 	var stall transfer.Stall
 	err = mg.d.Migrator.Migrate(ctx, transfer.Job{
-		VM: q.VM, To: q.To,
+		VM: q.VM, To: q.To, NVRAM: nvram,
 		DialLibvirt: func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q, "") },
 		DialMemory:  func(ctx context.Context, socket string) (net.Conn, error) { return mg.dialTarget(ctx, q, socket) },
 		Report: func(p transfer.Progress) {

@@ -9,8 +9,10 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -60,37 +62,45 @@ func (mg *Migrations) infoOf(id haven.VMID) haven.VMInfo {
 	return info
 }
 
-// prepareTarget has the target get ready for a VM, and returns an error if the VM must not go there.
-func (mg *Migrations) prepareTarget(ctx context.Context, q peer.MigrateRequest) error {
+// prepareTarget has the target get ready for a VM, and returns an error if the VM must not go there. It returns the
+// file in which the VM must keep its UEFI variables there, or "" for its present one.
+func (mg *Migrations) prepareTarget(ctx context.Context, q peer.MigrateRequest) (nvram string, err error) {
 	listing, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
 	defer mg.d.DiskProbe.Reads.MarkUsed()
 	needs, err := mg.d.Needs.OfRunning(listing, q.VM)
 	if err != nil && !errors.Is(err, storagebeat.ErrTimeout) { // On slow storage, the disks are left to libvirt.
-		return err
+		return "", err
 	}
 	ctx, cancel = context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
+	here, err := mg.d.locateFirmware(ctx, q.VM)
+	if err != nil {
+		return "", fmt.Errorf("find the VM's UEFI variables: %w", err)
+	}
+	if here.NVRAM != "" {
+		needs.Host = append(needs.Host, haven.Need{Kind: peer.NeedNVRAM, Name: here.NVRAM})
+	}
 	ready, err := mg.d.Peers.PrepareMigration.Call(ctx, q.To, peer.PrepareRequest{VM: q.VM, N: q.N, Needs: needs.Host})
 	switch {
 	case errors.Is(err, haven.ErrNotFound): // Its agent is older.
 	case err != nil:
-		return fmt.Errorf("prepare %s: %w", q.To, err)
+		return "", fmt.Errorf("prepare %s: %w", q.To, err)
 	case ready.Met != haven.Yes:
-		return fmt.Errorf("on %s, %s", q.To, ready)
+		return "", fmt.Errorf("on %s, %s", q.To, ready)
 	}
-	return nil
+	return ready.NVRAM, nil
 }
 
 // ServePrepareMigration prepares this host for a VM that the caller is about to migrate here. It verifies that this
 // host sees the same disks and supports the guest's CPU. libvirt could miss a mismatch in these, which would harm
 // the guest.
-func (mg *Migrations) ServePrepareMigration(ctx context.Context, from haven.HostID, q peer.PrepareRequest) (haven.NeedCheck, error) {
+func (mg *Migrations) ServePrepareMigration(ctx context.Context, from haven.HostID, q peer.PrepareRequest) (peer.Prepared, error) {
 	if mg.d.Hypervisor == nil {
-		return haven.NeedCheck{}, api.Refused("this host cannot receive migrations")
+		return peer.Prepared{}, api.Refused("this host cannot receive migrations")
 	}
 	if err := mg.confirm(ctx, q.VM, q.N, from); err != nil {
-		return haven.NeedCheck{}, api.Refused("%s", err)
+		return peer.Prepared{}, api.Refused("%s", err)
 	}
 	pools, cancel := context.WithTimeout(ctx, poolsTimeout)
 	defer cancel()
@@ -104,8 +114,26 @@ func (mg *Migrations) ServePrepareMigration(ctx context.Context, from haven.Host
 	for i, check := range mg.d.Needs.Check(ctx, vital, false) {
 		// An unknown result for a disk is accepted, so that slow storage does not block the evacuation of a host.
 		if check.Met == haven.No || (check.Met == haven.Unknown && vital[i].Kind == haven.NeedGuestCPU) {
-			return check, nil
+			return peer.Prepared{NeedCheck: check}, nil
 		}
 	}
-	return haven.NeedCheck{Met: haven.Yes}, nil
+	return mg.reserveNVRAM(q), nil
+}
+
+// reserveNVRAM finds a file for the UEFI variables of an arriving VM. QEMU would overwrite that of another VM.
+func (mg *Migrations) reserveNVRAM(q peer.PrepareRequest) peer.Prepared {
+	ready := peer.Prepared{NeedCheck: haven.NeedCheck{Met: haven.Yes}}
+	i := slices.IndexFunc(q.Needs, func(n haven.Need) bool { return n.Kind == peer.NeedNVRAM })
+	if i < 0 || mg.d.Firmware.ReserveFirmwarePath(q.VM, q.Needs[i].Name) == "" {
+		return ready
+	}
+	ready.NVRAM = firmware.OwnPath(q.Needs[i].Name, q.VM)
+	if other := mg.d.Firmware.ReserveFirmwarePath(q.VM, ready.NVRAM); other != "" {
+		return peer.Prepared{NeedCheck: haven.NeedCheck{
+			Met:     haven.No,
+			Problem: fmt.Sprintf("the VM %s also keeps its UEFI variables at %s", other, ready.NVRAM),
+			Fix:     "give it another path: virsh edit " + plain.ShellQuote(other),
+		}}
+	}
+	return ready
 }

@@ -90,7 +90,7 @@ func (st *StoppedVMs) ServeReceive(ctx context.Context, from haven.HostID, q pee
 	if slices.ContainsFunc(inv.VMs, func(vm haven.VMInfo) bool { return vm.Name == q.Name && vm.ID != q.VM }) {
 		return peer.None{}, api.Refused("another VM there is named %s; rename or undefine it", q.Name)
 	}
-	if err := st.prepare(ctx, q); err != nil {
+	if err := st.prepare(ctx, &q); err != nil {
 		return peer.None{}, api.Refused("%s", err)
 	}
 	maps.DeleteFunc(df.received, func(_ haven.VMID, at time.Time) bool { return time.Since(at) > keepReceivedFor })
@@ -123,14 +123,19 @@ func (st *StoppedVMs) checkNeeds(ctx context.Context, q peer.ReceiveRequest) err
 	return nil
 }
 
-// prepare verifies a VM's needs and disks, and puts its firmware state in place.
-func (st *StoppedVMs) prepare(ctx context.Context, q peer.ReceiveRequest) error {
+// prepare verifies a VM's needs and disks, and puts its firmware state in place. If that needs another path, it
+// changes q.XML.
+func (st *StoppedVMs) prepare(ctx context.Context, q *peer.ReceiveRequest) error {
 	defer st.d.DiskProbe.Reads.MarkUsed()
-	if err := st.checkNeeds(ctx, q); err != nil {
+	if err := st.checkNeeds(ctx, *q); err != nil {
 		return err
 	}
 	vm := haven.Order{VM: q.VM, Name: q.Name}
-	err := st.d.Starts.Starter(vm, q.XML, q.Details, st.orders.FirmwareKeys()).Prepare(ctx)
+	starter := st.d.Starts.Starter(vm, q.XML, q.Details, st.orders.FirmwareKeys())
+	err := starter.Prepare(ctx)
+	if prepared, ok := starter.(interface{ Definition() []byte }); ok {
+		q.XML = prepared.Definition()
+	}
 	if err == nil && q.Details.CheckDisks != nil {
 		err = st.d.Revisions.CheckDisks(ctx, vm, q.XML, *q.Details.CheckDisks, st.d.foreignImages)
 	}

@@ -152,16 +152,3 @@ func (s State) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
 // MarshalText hides the content, also from encoding/json.
 func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
-
-// CheckPathsMatch checks that the VM defined by xml would use this state once it is restored. here is where that definition
-// keeps its firmware state. If it names a different path than the state was captured at, CheckPathsMatch returns an error,
-// because libvirt would create blank state at the new path.
-func (s State) CheckPathsMatch(here Location, xml []byte) error {
-	was := s.Location()
-	for _, p := range [][2]string{{was.NVRAM, here.NVRAM}, {was.TPMDir, here.TPMDir}} {
-		if old, now := p[0], p[1]; old != "" && now != "" && old != now && bytes.Contains(xml, []byte(now)) {
-			return fmt.Errorf("the VM ran with %s, but its definition now names %s", old, now)
-		}
-	}
-	return nil
-}

@@ -20,6 +20,8 @@ var ErrRefused = errors.New("refused")
 type Job struct {
 	VM haven.VMID
 	To haven.HostID
+	// NVRAM, if set, is the file in which the VM keeps its UEFI variables on the target, in place of its present one.
+	NVRAM string
 	// DialLibvirt connects to the target's libvirt.
 	DialLibvirt Dial
 	// DialMemory has the target prepare a socket of this name for its QEMU, and connects to that.

@@ -28,6 +28,7 @@ const stepTimeout = storagewatch.StartTimeout
 
 // Hypervisor is this host's libvirt.
 type Hypervisor interface {
+	firmware.Reserver
 	Disks(xml []byte) ([]string, error)
 	PreparePools(ctx context.Context, xml []byte, files ...string) error
 	FirmwarePaths(ctx context.Context, xml []byte) (nvram, tpmDir string, err error)
@@ -107,6 +108,9 @@ func (s *start) Prepare(ctx context.Context) error {
 	s.prepared = true
 	return nil
 }
+
+// Definition returns the VM's definition, which Prepare may have given another file of UEFI variables.
+func (s *start) Definition() []byte { return s.xml }
 
 func (s *start) Start(ctx context.Context) (vmrestart.Outcome, []string, error) {
 	if !s.prepared {

@@ -23,13 +23,16 @@ const vm = "11111111-2222-4333-8444-555555555555"
 
 // machine stands for libvirt, and has real files.
 type machine struct {
-	tpmDir string
-	disks  []string
-	checks map[string]haven.Tri // by name
-	probed []string
-	empty  []string
-	pooled []string
-	xml    []byte
+	tpmDir  string
+	nvram   string
+	users   map[string]string // the other VMs, by the paths of their firmware state
+	started []byte
+	disks   []string
+	checks  map[string]haven.Tri // by name
+	probed  []string
+	empty   []string
+	pooled  []string
+	xml     []byte
 }
 
 func (m *machine) Disks([]byte) ([]string, error) { return m.disks, nil }
@@ -40,10 +43,13 @@ func (m *machine) PreparePools(_ context.Context, _ []byte, files ...string) err
 }
 
 func (m *machine) FirmwarePaths(context.Context, []byte) (string, string, error) {
-	return "", m.tpmDir, nil
+	return m.nvram, m.tpmDir, nil
 }
 
-func (m *machine) StartAdapted(_ context.Context, _ haven.VMID, _ []byte, a libvirt.Adaptation) (vmrestart.Outcome, []string, error) {
+func (m *machine) ReserveFirmwarePath(_ haven.VMID, path string) string { return m.users[path] }
+
+func (m *machine) StartAdapted(_ context.Context, _ haven.VMID, xml []byte, a libvirt.Adaptation) (vmrestart.Outcome, []string, error) {
+	m.started = xml
 	m.empty = a.EmptyDrives
 	return vmrestart.Started, nil, nil
 }
