@@ -16,8 +16,7 @@ import (
 // frameWatch watches the frames on one tap or macvtap. Its packet socket has a filter that notes what it has seen in
 // shared memory, and passes no frame. So nothing is queued, and a sample needs no system call.
 type frameWatch struct {
-	deviceIndex int
-	socket      int
+	socket int
 	// memory holds the slots.
 	memory []byte
 }
@@ -65,7 +64,7 @@ func watchFrames(tap *device, guest mac, routed bool, tables *addressTables) (*f
 	if err != nil {
 		return nil, fmt.Errorf("map the memory of a filter: %w", err)
 	}
-	w := &frameWatch{deviceIndex: tap.index, memory: memory}
+	w := &frameWatch{memory: memory}
 	w.setRouted(routed)
 	w.socket, err = openSocket(tap.index, program)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -193,7 +194,7 @@ func describe(nic gueststatus.Interface) string {
 func frame(from, to string, frameType uint16, tags ...uint16) []byte {
 	source, _ := net.ParseMAC(from)
 	destination, _ := net.ParseMAC(to)
-	data := append(destination, source...)
+	data := slices.Concat([]byte(destination), source)
 	for _, tag := range tags {
 		data = binary.BigEndian.AppendUint32(data, unix.ETH_P_8021Q<<16|uint32(tag))
 	}

@@ -24,30 +24,23 @@ type network struct {
 	service     func() string
 	log         *slog.Logger
 
-	addresses  *addressTables // nil until a guest has a tap
-	interfaces map[interfaceKey]*watchedInterface
+	addresses *addressTables // nil until a guest has a tap
+	watches   map[watchKey]*frameWatch
 	// failure is the error that was logged last, so that a lasting one is logged once.
 	failure string
 }
 
-type interfaceKey struct {
-	vm     haven.VMID
-	mac    string
-	device string
-}
-
-// watchedInterface is what one sample leaves for the next.
-type watchedInterface struct {
-	// frames is nil if the interface has no device, or cannot be watched.
-	frames *frameWatch
-	// detached is set if it looked detached.
-	detached bool
+// watchKey has the index of the device, because a new tap can have the name of a former one.
+type watchKey struct {
+	vm          haven.VMID
+	mac         string
+	deviceIndex int
 }
 
 // sample returns the interfaces of the VMs, and stops watching all others. It returns nil if the devices cannot be
 // listed. The next sample then covers this one's time too.
 func (n *network) sample(ctx context.Context, vms map[haven.VMID]libvirt.VMInterfaces, local []mac) map[haven.VMID][]gueststatus.Interface {
-	r := round{network: n, next: make(map[interfaceKey]*watchedInterface, len(n.interfaces))}
+	r := round{network: n, next: make(map[watchKey]*frameWatch, len(n.watches))}
 	if needsDevices(vms) {
 		err := r.begin(local)
 		if err != nil {
@@ -63,13 +56,9 @@ func (n *network) sample(ctx context.Context, vms map[haven.VMID]libvirt.VMInter
 		}
 		sampled[id] = list
 	}
-	for key, watched := range n.interfaces {
-		if r.next[key] == nil && watched.frames != nil {
-			r.unused = append(r.unused, watched.frames)
-		}
-	}
-	n.interfaces = r.next
-	closeWatches(r.unused)
+	maps.DeleteFunc(n.watches, func(key watchKey, _ *frameWatch) bool { return r.next[key] != nil })
+	closeWatches(n.watches)
+	n.watches = r.next
 	n.logFailure(r.failure)
 	return sampled
 }
@@ -90,8 +79,7 @@ type round struct {
 	hostMACs []string
 	// canWatch is set if the filters know the local addresses.
 	canWatch bool
-	next     map[interfaceKey]*watchedInterface
-	unused   []*frameWatch
+	next     map[watchKey]*frameWatch
 	failure  error
 }
 
@@ -127,57 +115,43 @@ func (r *round) begin(vms []mac) error {
 }
 
 func (r *round) sampleInterface(ctx context.Context, id haven.VMID, vm libvirt.VMInterfaces, nic libvirt.Interface) gueststatus.Interface {
-	key := interfaceKey{vm: id, mac: nic.MAC, device: nic.Device}
-	watched := r.network.interfaces[key]
-	if watched == nil {
-		watched = &watchedInterface{}
-	}
-	r.next[key] = watched
 	sampled := gueststatus.Interface{MAC: nic.MAC, Network: nic.Network}
-
-	// A tap also looks detached for a moment while its VM stops, or while the host's network is reconfigured.
 	found := r.wiring.attachmentOf(ctx, vm.Name, nic)
-	lookedDetached := watched.detached
-	watched.detached = found.attached == haven.No && vm.Settled
-	if found.attached != haven.No || (watched.detached && lookedDetached) {
+	if found.attached != haven.No || vm.Settled {
 		sampled.Attached = found.attached
 		sampled.Problem = found.problem
 		sampled.Fix = found.fix
 	}
 
 	tap := r.wiring.byName[nic.Device]
-	if watched.frames != nil && (tap == nil || tap.index != watched.frames.deviceIndex) {
-		r.unused = append(r.unused, watched.frames)
-		watched.frames = nil
-	}
-	if tap == nil {
+	if tap == nil || (tap.kind != kindTap && tap.kind != kindMacvtap) {
 		return sampled
 	}
 	routed := r.wiring.routes(nic, tap)
 	if !routed {
 		sampled.HostMACs = r.hostMACs
 	}
+	key := watchKey{vm: id, mac: nic.MAC, deviceIndex: tap.index}
+	watch := r.network.watches[key]
 	switch {
-	case watched.frames != nil:
+	case watch != nil:
 		sampled.Watched = r.canWatch
-		sampled.Traffic = watched.frames.take()
-		watched.frames.setRouted(routed)
+		sampled.Traffic = watch.take()
+		watch.setRouted(routed)
+		r.next[key] = watch
 	case r.canWatch && ctx.Err() == nil:
-		watched.frames = r.startWatch(tap, nic, routed)
+		r.startWatch(key, tap, routed)
 	}
 	return sampled
 }
 
-// startWatch returns nil if the device cannot be watched.
-func (r *round) startWatch(tap *device, nic libvirt.Interface, routed bool) *frameWatch {
-	if tap.kind != kindTap && tap.kind != kindMacvtap {
-		return nil
-	}
-	frames, err := watchFrames(tap, parseMAC(nic.MAC), routed, r.network.addresses)
+func (r *round) startWatch(key watchKey, tap *device, routed bool) {
+	watch, err := watchFrames(tap, parseMAC(key.mac), routed, r.network.addresses)
 	if err != nil {
 		r.failure = err
+		return
 	}
-	return frames
+	r.next[key] = watch
 }
 
 func (n *network) logFailure(err error) {
@@ -193,22 +167,16 @@ func (n *network) logFailure(err error) {
 
 // close stops watching all interfaces.
 func (n *network) close() {
-	var all []*frameWatch
-	for _, watched := range n.interfaces {
-		if watched.frames != nil {
-			all = append(all, watched.frames)
-		}
-	}
-	closeWatches(all)
-	n.interfaces = nil
+	closeWatches(n.watches)
+	n.watches = nil
 	if n.addresses != nil {
 		n.addresses.close()
 		n.addresses = nil
 	}
 }
 
-func closeWatches(all []*frameWatch) {
-	for batch := range slices.Chunk(all, concurrentCloses) {
+func closeWatches(all map[watchKey]*frameWatch) {
+	for batch := range slices.Chunk(slices.Collect(maps.Values(all)), concurrentCloses) {
 		var closing sync.WaitGroup
 		for _, w := range batch {
 			closing.Go(w.close)

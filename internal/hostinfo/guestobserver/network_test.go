@@ -80,10 +80,10 @@ func TestFramesOnATap(t *testing.T) {
 	h.send(cable, frame(clientMAC, guestMAC, ipv4))
 	h.expectTraffic("after the tap was down", "web", "IPv4 from "+clientMAC)
 
-	for _, watched := range h.network.interfaces {
-		n, _, err := unix.Recvfrom(watched.frames.socket, make([]byte, 100), unix.MSG_DONTWAIT)
+	for _, watch := range h.network.watches {
+		n, _, err := unix.Recvfrom(watch.socket, make([]byte, 100), unix.MSG_DONTWAIT)
 		if errors.Is(err, unix.ENETDOWN) { // It reports once that the tap was down.
-			n, _, err = unix.Recvfrom(watched.frames.socket, make([]byte, 100), unix.MSG_DONTWAIT)
+			n, _, err = unix.Recvfrom(watch.socket, make([]byte, 100), unix.MSG_DONTWAIT)
 		}
 		if !errors.Is(err, unix.EAGAIN) {
 			t.Errorf("%d bytes of a frame have reached the process: %v", n, err)
@@ -169,10 +169,9 @@ func (h *testHost) expectAttached(when string, vm haven.VMID) {
 	}
 }
 
-// expectDetached takes the two samples that confirm a fault, and returns the command that repairs it.
+// expectDetached checks the next sample, and returns the command that it advises.
 func (h *testHost) expectDetached(vm haven.VMID, problem, fix string) string {
 	h.t.Helper()
-	h.sample(vm)
 	nic := h.sample(vm)
 	if nic.Attached != haven.No || nic.Problem != problem || nic.Fix != fix {
 		h.t.Errorf("got %+v, want the problem %q and the fix %q", nic, problem, fix)
@@ -189,9 +188,6 @@ func TestAdvisedCommandAttachesTheTap(t *testing.T) {
 		{"ip link set br0 down", "the bridge br0 of its interface web is down", "ip link set br0 up"},
 	} {
 		h.run(tt.fault)
-		if nic := h.sample("web"); nic.Attached != haven.Unknown || nic.Problem != "" {
-			t.Errorf("%s: one sample is enough for %+v", tt.fault, nic)
-		}
 		h.run(h.expectDetached("web", tt.problem, tt.fix))
 		h.expectAttached("after "+tt.fix, "web")
 	}
@@ -216,7 +212,6 @@ func TestDoubtfulAttachmentIsUnknown(t *testing.T) {
 	h.define("other namespace", libvirt.Interface{MAC: guestMAC, Connection: libvirt.UnmanagedPort, Device: "gone"})
 	h.define("no database", libvirt.Interface{MAC: guestMAC, Connection: libvirt.BridgePort, Device: "web", Bridge: "ovs0", OpenVSwitch: true})
 	delete(h.vms, "web")
-	h.sample("paused")
 	for vm := range h.vms {
 		if nic := h.sample(vm); nic.Attached != haven.Unknown || nic.Problem != "" {
 			t.Errorf("%s: %+v", vm, nic)

@@ -132,6 +132,12 @@ func observeGuest(t *testing.T, id haven.VMID) {
 	if g.resets != 1 {
 		t.Errorf("one reset was counted %d times", g.resets)
 	}
+
+	blind := newLabClient(t, libvirttest.FakeProc(t))
+	must.Value(blind.Inventory(t.Context()))(t)
+	g.run(`kill -STOP "$(cat /run/libvirt/qemu/web.pid)"`)
+	blind.WatchQEMU(gueststatus.SampleInterval).Check(t.Context(), time.Now(), []haven.VMID{id})
+	g.run("virsh destroy web") // An unanswered ping must not prevent that.
 }
 
 func (g *labGuest) checkFurtherInterfaces() {
@@ -148,10 +154,8 @@ func (g *labGuest) checkFurtherInterfaces() {
 	}
 
 	g.run("virsh suspend web")
-	for range 3 {
-		if nic := g.sample().Interfaces[2]; nic.Attached == haven.No {
-			g.t.Errorf("the macvtap of a paused VM is detached: %s", nic.Problem)
-		}
+	if nic := g.sample().Interfaces[2]; nic.Attached == haven.No {
+		g.t.Errorf("the macvtap of a paused VM is detached: %s", nic.Problem)
 	}
 	g.run("virsh resume web; ip link set vnet1 nomaster; virsh domif-setlink web vnet1 down")
 	g.await("a link that is set to down to be left out", func(s gueststatus.Sample) bool { return len(s.Interfaces) == 2 })
