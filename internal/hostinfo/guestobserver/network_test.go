@@ -228,11 +228,11 @@ func TestAdviceKeepsTheGuestOnItsVLAN(t *testing.T) {
 		{false, true, "systemctl restart virtqemud"},
 		{true, false, "haven vm migrate 'a b'"},
 	} {
-		w := wiring{service: func() string { return "virtqemud" }}
-		w.byName = map[string]*device{
+		byName := map[string]*device{
 			"vnet0": {index: 1, name: "vnet0", kind: kindTap, up: true},
 			"br0":   {index: 2, name: "br0", kind: kindBridge, up: true, filtersVLANs: tt.filtersVLANs},
 		}
+		w := wiring{byName: byName, service: func() string { return "virtqemud" }}
 		nic := libvirt.Interface{Connection: libvirt.BridgePort, Device: "vnet0", Bridge: "br0", PortOptions: tt.portOptions}
 		if got := w.attachmentOf(t.Context(), "a b", nic); got.attached != haven.No || got.fix != tt.want {
 			t.Errorf("%+v: got %+v", tt, got)
