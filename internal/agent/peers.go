@@ -53,6 +53,7 @@ func (a *Agent) serveMastersCalls() {
 	p := a.peers
 	p.Inventory.Serve = a.vms.Orders.ServeInventory
 	p.Definition.Serve = a.vms.Orders.ServeDefinition
+	p.CopyDefinition.Serve = a.vms.Orders.ServeCopyDefinition
 	p.Revise.Serve = a.vms.Orders.ServeRevise
 	p.ImageLocks.Serve = a.vms.Orders.ServeImageLocks
 	p.Order.Serve = a.vms.Orders.ServeOrder

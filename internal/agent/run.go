@@ -44,6 +44,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.runMembershipParts(part)
 	if a.d.Hypervisor != nil {
 		a.runVMParts(part)
+		part("deferred starts", infallible(a.vms.Definitions.RunDeferredStarts))
 	}
 	a.runFencingParts(part)
 	part("departures", infallible(a.vmWatcher.RestoreDepartures(a.d.Departures, a.log)))

@@ -27,10 +27,9 @@ stops for good, and VMs that are still there keep running.
 A host that is down must be confirmed off ('haven fence confirm'), and its VMs
 must have other hosts.
 
---drain also moves the protected VMs that are shut off, and does not start them.
-With --forget they are dropped from the cluster instead. Templates and other
-unprotected VMs that are shut off stay on the host: move them first with
-'haven vm migrate'.
+--drain also moves the VMs that are shut off, such as templates, and does not
+start them. With --forget they are dropped from the cluster instead. Unprotected
+VMs with local disks or devices stay on a host that is alive.
 
 If the host list is in the hosts' files, only a dead host can be removed, and
 you must also delete it from each file and run 'haven pki revoke HOST'.`,

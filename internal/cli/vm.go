@@ -27,7 +27,7 @@ is not protected. Each field has a source: ledger is 'haven vm set', metadata is
 the haven element in the definition, and obstacle is something that ties the VM
 to its host. Give the VM's name or UUID.
 
---xml prints the definition that Haven has recorded of a protected VM. It works
+--xml prints the definition that Haven has recorded of a persistent VM. It works
 for root on any voter, also while the VM's host is down and there is no master.
 It leaves out console passwords, and closes the ports of those consoles.`,
 		Example: "  haven vm show web-1\n  haven vm show web-1 -o json",

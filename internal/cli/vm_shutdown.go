@@ -72,7 +72,8 @@ func shutdownText(j *vmJob, force, waits bool) string {
 
 // isOff reports whether a VM is off, and Haven has no plan to start it.
 func isOff(vm client.VM) bool {
-	return vm.Desired == "stopped" || (!vm.Protected && !vm.State.Present())
+	meantToRun := vm.Protected || vm.Desired == "running"
+	return vm.Desired == "stopped" || (!meantToRun && !vm.State.Present())
 }
 
 // awaitRecords gives the master time to record the power-offs. Those have succeeded, so it cannot fail.

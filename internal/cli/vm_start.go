@@ -19,9 +19,10 @@ func (a *app) vmStart() *cobra.Command {
 that has room and is in service, and otherwise on another host that fits. Give
 the VM's name or UUID.
 
-A VM that is not protected, has the priority off or has saved memory starts only
-on its own host, as with 'virsh start'. If the host of a saved VM is confirmed
-off, the VM boots on another host without that memory.
+A VM that is not protected, has the priority off or has saved memory starts on
+its own host, as with 'virsh start'. If that host is confirmed off, the VM boots
+on another host from the definition that Haven has recorded, and without saved
+memory.
 
 A VM that runs already is left as it is. If it still runs after
 'haven vm shutdown', this withdraws that request, but cannot stop a guest that

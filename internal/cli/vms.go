@@ -217,7 +217,8 @@ func (a *app) showVM(v client.VM) {
 	a.printWrapped("", text)
 	a.printf("\n")
 	a.showVMFields(v)
-	if v.Stale && v.Protected {
+	onlyInLedger := !v.Protected && (v.Reason == client.ReasonHostOff || v.Reason == client.ReasonDefinitionLost)
+	if v.Stale || onlyInLedger {
 		a.printField("Definition", fmt.Sprintf("haven vm show %s --xml", plain.ShellQuote(v.Name)))
 	}
 }

@@ -154,6 +154,9 @@ type HostWatchdog struct {
 // ReasonHostOff is the Reason of a VM whose host is off. Clients compare it, so it must not change.
 const ReasonHostOff = "host is off"
 
+// ReasonDefinitionLost is the Reason of an unprotected VM whose host has lost its definition, as with a new system disk.
+const ReasonDefinitionLost = "host has lost its definition"
+
 // ReasonHeartbeat is the Reason of a VM whose state is known only from its host's storage heartbeat.
 const ReasonHeartbeat = "by heartbeat"
 

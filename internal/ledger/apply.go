@@ -54,6 +54,10 @@ func (c Found) apply(s *State, _ Position) error {
 	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, first)
 	for _, vm := range s.VMs {
 		vm.Epoch = max(vm.Epoch, first) // an open order is no longer valid
+		vm.StartRequested = false       // It may have been carried out or cancelled since the backup.
+	}
+	for _, vm := range s.Recorded {
+		vm.Epoch = max(vm.Epoch, first)
 	}
 	return nil
 }

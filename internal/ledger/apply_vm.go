@@ -34,6 +34,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 		if c.Stopped {
 			s.VMs[c.VM].Desired = DesiredStopped
 		}
+		s.takeOverRecorded(s.VMs[c.VM])
 		s.recordFactsRead(s.VMs[c.VM])
 		s.recordDefinitionFetched(s.VMs[c.VM])
 		return nil
@@ -162,6 +163,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	s.endNeedlessReturn(vm)
 	s.resetRevisionOnArrival(vm, "")
 	vm.Desired, vm.Migrating, vm.Freed, vm.Hold, vm.Incident, vm.QueuedAt = DesiredRunning, false, nil, haven.Hold{}, "", time.Time{}
+	vm.StartRequested = false
 	if !vm.MayRunUnseen() {
 		vm.GaveUp = nil
 	}
@@ -360,6 +362,7 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 		s.resetRevisionOnArrival(vm, vm.Definition.SHA)
 		vm.endOutage(c.Host, c.At)
 		vm.Phase, vm.Freed, vm.Hold, vm.Incident, vm.QueuedAt = PhaseOwned, nil, haven.Hold{}, "", time.Time{}
+		vm.StartRequested = false
 	case haven.OrderRefused, haven.OrderFailed:
 		a, hold := Attempt{Epoch: vm.Epoch, Host: c.Host, Status: r.Status, At: c.At, Detail: r.Detail, DisksLocked: r.Locked}, vm.Hold
 		vm.addAttempt(a)

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -78,7 +79,7 @@ type RetryVM struct {
 }
 
 // StartVM is an operator's request to start a VM that its user stopped. Below lifecycleLevel, its last
-// host must be gone.
+// host must be gone. From RecordedLevel on, it also starts a VM that is unprotected or has the priority off.
 type StartVM struct {
 	VM    haven.VMID  `json:"vm"`
 	Epoch haven.Epoch `json:"epoch"`
@@ -171,15 +172,20 @@ func (c RetryVM) apply(s *State, _ Position) error {
 }
 
 func (c StartVM) apply(s *State, _ Position) error {
-	vm := s.VMs[c.VM]
+	vm := cmp.Or(s.VMs[c.VM], s.Stranded(c.VM))
+	overridesOff := s.Level >= RecordedLevel
 	switch {
-	case vm == nil || vm.Unprotected:
+	case vm == nil || (vm.Unprotected && !overridesOff):
 		return reject("VM %s is not protected", c.VM)
 	case c.By == "":
 		return reject("no operator is named")
 	case vm.Epoch != c.Epoch:
 		return rejectReworded(oldEpochChanged, "%[1]s has changed meanwhile; try again", c.VM, vm.Epoch, c.Epoch)
-	case vm.Phase == PhaseFreed && vm.Freed.By == FreedByOperator:
+	case overridesOff && s.WaitsForStartRequest(vm): // It keeps the cause of its end, on which the checks of its start depend.
+		vm.StartRequested = true
+		vm.Hold = haven.Hold{}
+		return nil
+	case vm.Phase == PhaseFreed && vm.Freed.By == FreedByOperator, vm.StartRequested:
 		return nil
 	case vm.Phase != PhaseOwned || vm.Desired == DesiredRunning:
 		return rejectReworded(oldNotStopped, "%s is already running, or about to be started", vm.Name)
@@ -189,6 +195,8 @@ func (c StartVM) apply(s *State, _ Position) error {
 	if err := vm.checkNotMigrating(); err != nil {
 		return err
 	}
+	s.track(vm)
+	vm.StartRequested = overridesOff && s.PolicyOf(vm).Priority == haven.PriorityOff
 	vm.Desired = DesiredRunning
 	vm.free(Freed{By: FreedByOperator, Host: vm.Owner, Boot: vm.OwnerBoot, At: c.At, Detail: c.By})
 	vm.resetAttempts()

@@ -66,6 +66,8 @@ func everyCommand() []Command {
 		ResealFirmware{VM: vm1, Checksum: "sum", Copy: FirmwareCopy{Digest: "d1", KeyID: "k", Data: []byte("sealed")}},
 		SaveHistory{VM: vm1, Host: "a", Copy: HistoryCopy{Revision: 1, Data: []byte("sealed"), Snapshots: 1, Holder: "a", Boot: "a1"}, At: stamp},
 		ClearStale{VM: vm1, Host: "a", Epoch: 3},
+		recordOn("a"),
+		DropRecordedVM{VM: vm1, Host: "a", DefinitionSHA: "sha"},
 		noteDisks(2, 20),
 		arrivalOnB(2),
 		NoteUnlocked{VM: vm1, Boot: "a1", Images: []string{"/srv/a"}},

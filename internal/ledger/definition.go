@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -17,6 +18,9 @@ type Definition struct {
 	GZ  []byte `json:"gz"`
 }
 
+// ErrTooLarge is wrapped by the error for a definition that the ledger cannot keep.
+var ErrTooLarge = errors.New("the definition is too large")
+
 // Packer compresses definitions. It reuses its compressors, because each takes almost a MiB. The zero
 // value is ready, and safe for concurrent use.
 type Packer struct{ idle sync.Pool }
@@ -24,7 +28,7 @@ type Packer struct{ idle sync.Pool }
 // Pack compresses a definition.
 func (p *Packer) Pack(xml []byte) (Definition, error) {
 	if len(xml) > MaxDefinitionBytes {
-		return Definition{}, fmt.Errorf("pack definition: %d bytes, at most %d are kept", len(xml), MaxDefinitionBytes)
+		return Definition{}, fmt.Errorf("%w: %d bytes, at most %d are kept", ErrTooLarge, len(xml), MaxDefinitionBytes)
 	}
 	var b bytes.Buffer
 	w, used := p.idle.Get().(*gzip.Writer)
@@ -40,7 +44,7 @@ func (p *Packer) Pack(xml []byte) (Definition, error) {
 		return Definition{}, fmt.Errorf("pack definition: %w", err)
 	}
 	if b.Len() > MaxPackedBytes {
-		return Definition{}, fmt.Errorf("pack definition: %d bytes compressed, at most %d are kept", b.Len(), MaxPackedBytes)
+		return Definition{}, fmt.Errorf("%w: %d bytes compressed, at most %d are kept", ErrTooLarge, b.Len(), MaxPackedBytes)
 	}
 	sum := sha256.Sum256(xml)
 	return Definition{SHA: hex.EncodeToString(sum[:]), GZ: b.Bytes()}, nil

@@ -65,15 +65,15 @@ func operatorEvent(at time.Time, host haven.HostID, vm haven.VMID, reason, forma
 
 // VMName returns a VM's name, or "" if the ledger does not have the VM.
 func (s *State) VMName(id haven.VMID) string {
-	if s == nil || s.VMs[id] == nil {
+	if s == nil || s.RecordOf(id) == nil {
 		return ""
 	}
-	return s.VMs[id].Name
+	return s.RecordOf(id).Name
 }
 
 // nameOf is a VM's name, or its UUID when the ledger does not have it.
 func (s *State) nameOf(id haven.VMID) string {
-	if vm := s.VMs[id]; vm != nil && vm.Name != "" {
+	if vm := s.RecordOf(id); vm != nil && vm.Name != "" {
 		return vm.Name
 	}
 	return string(id)

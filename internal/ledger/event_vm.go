@@ -162,7 +162,8 @@ func (c RetryVM) events(s *State) []Event {
 }
 
 func (c StartVM) events(s *State) []Event {
-	if vm := s.VMs[c.VM]; vm == nil || vm.Phase != PhaseOwned {
+	vm := s.RecordOf(c.VM)
+	if vm == nil || (vm.Phase != PhaseOwned && !s.WaitsForStartRequest(vm)) {
 		return nil
 	}
 	return operatorEvent(c.At, "", c.VM, "", "%s asked to start %s", c.By, s.nameOf(c.VM))
@@ -182,7 +183,7 @@ func (c HoldVM) events(s *State) []Event {
 
 // StartVerb is "started" for a VM that an operator starts, and otherwise "restarted".
 func (vm *VM) StartVerb() string {
-	if vm.Freed != nil && vm.Freed.By == FreedByOperator {
+	if vm.StartRequested || (vm.Freed != nil && vm.Freed.By == FreedByOperator) {
 		return "started"
 	}
 	return "restarted"

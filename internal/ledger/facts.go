@@ -40,7 +40,7 @@ func CheckFacts(f haven.VMFacts) error {
 		n += len(o.Reason) + len(o.Device) + len(o.Why) + 40
 	}
 	if n > MaxFactsBytes {
-		return fmt.Errorf("its disks, networks and devices take %d bytes, at most %d are kept", n, MaxFactsBytes)
+		return fmt.Errorf("%w: its disks, networks and devices take %d bytes, at most %d are kept", ErrTooLarge, n, MaxFactsBytes)
 	}
 	if err := f.Policy.Validate(); err != nil {
 		return fmt.Errorf("policy in its definition: %w", err)

@@ -15,6 +15,8 @@ const (
 	// MaxFirmwareProblem limits the text that explains an outdated copy.
 	MaxFirmwareProblem = 500
 	maxFirmwareName    = 128 // of a key id or digest
+
+	noFirmwareRoom = "the ledger has no room for more firmware state"
 )
 
 // FirmwareCopy is an encrypted copy of a VM's UEFI variables and TPM state. The ledger
@@ -60,7 +62,7 @@ func (SaveFirmware) kind() string { return "save-firmware" }
 func (SaveFirmware) since() int   { return firmwareLevel }
 
 func (c SaveFirmware) apply(s *State, _ Position) error {
-	vm, next := s.VMs[c.VM], c.Copy
+	vm, next := s.RecordOf(c.VM), c.Copy
 	switch {
 	case vm == nil || !vm.Facts.Needs.FirmwareState:
 		return reject("VM %s is not protected, or has no firmware state", c.VM)
@@ -80,14 +82,17 @@ func (c SaveFirmware) apply(s *State, _ Position) error {
 	case c.Replaces != vm.Firmware.Digest:
 		return reject("firmware state of VM %s has changed meanwhile", c.VM)
 	}
-	const noRoom = "the ledger has no room for more firmware state"
+	if s.Recorded[c.VM] != nil {
+		s.saveRecordedFirmware(vm, next)
+		return nil
+	}
 	if next.Current() {
 		if s.setFirmware(vm, next, s.historyAfter(vm, c)) {
 			return nil
 		}
-		next.Problem = noRoom
+		next.Problem = noFirmwareRoom
 	} else if s.firmwareBytes()-len(vm.Firmware.Data) > MaxFirmwareTotal { // a restored backup can add VMs
-		next.Problem = noRoom
+		next.Problem = noFirmwareRoom
 	}
 	vm.Firmware.Digest, vm.Firmware.Problem = "", next.Problem // an operator may still accept the old data
 	if c.RanOn != "" {

@@ -121,7 +121,7 @@ func (c DiscardFirmware) apply(s *State, _ Position) error {
 }
 
 func (c ResealFirmware) apply(s *State, _ Position) error {
-	vm := s.VMs[c.VM]
+	vm := s.RecordOf(c.VM)
 	switch {
 	case vm == nil:
 		return reject("VM %s is not protected", c.VM)

@@ -198,6 +198,10 @@ const (
 	// stopWaitingLevel is the level from which StopVM also cancels the restart of a VM that has gone down.
 	stopWaitingLevel = 8
 
+	// RecordedLevel is the level from which the ledger has the definitions of unprotected VMs, and an operator can
+	// have a VM started that Haven would not start by itself.
+	RecordedLevel = 8
+
 	// savedMemoryLevel is the level from which a start order may resume saved memory.
 	savedMemoryLevel = 8
 

@@ -48,6 +48,7 @@ type SetOverride struct {
 
 // UnprotectVM ends a VM's protection. So that the definition is not lost, Host has confirmed that it
 // has the same one as the ledger. Host is the owner, or any host if the VM has no owner.
+// A tracked VM becomes a recorded one.
 type UnprotectVM struct {
 	VM    haven.VMID   `json:"vm"`
 	Epoch haven.Epoch  `json:"epoch"`
@@ -114,6 +115,8 @@ func (c UnprotectVM) apply(s *State, _ Position) error {
 		return nil
 	case vm.Unprotected && vm.Runs() && vm.MoveRequest != nil: // a move was requested after the master decided
 		return reject("%s wants VM %s to move", vm.MoveRequest.By, c.VM)
+	case vm.Unprotected && vm.StartRequested: // a start was requested after the master decided
+		return reject("VM %s is about to be started", c.VM)
 	case s.OptedIn(c.VM) && !vm.Unprotected: // protection was requested meanwhile; without it, a freed VM would never start
 		return reject("%s wants VM %s to be protected", s.Overrides[c.VM].By, c.VM)
 	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered || vm.MigrationUnresolved():
@@ -123,6 +126,9 @@ func (c UnprotectVM) apply(s *State, _ Position) error {
 	}
 	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, vm.Epoch)
 	delete(s.VMs, c.VM)
+	if vm.Unprotected {
+		s.keepAsRecorded(vm)
+	}
 	return nil
 }
 
@@ -140,7 +146,8 @@ func (s *State) OptedOut(id haven.VMID) bool {
 
 // PolicyOf returns a VM's effective policy. Operators' overrides take precedence over the definition,
 // and that over the defaults. Regardless of these, a VM that can run only on its host is restricted to
-// it, and a VM that is opted out is not started.
+// it, and a VM that is opted out is not started. While an operator's start overrides the priority off, the VM has the
+// priority medium.
 func (s *State) PolicyOf(vm *VM) haven.Policy {
 	return s.policyOf(vm, len(vm.Obstacles()) > 0)
 }
@@ -157,10 +164,13 @@ func (s *State) policyOf(vm *VM, tied bool) haven.Policy {
 		p.AllowedHosts, p.PreferredHosts = []haven.HostID{vm.Owner}, nil
 	}
 	if vm.Unprotected {
-		return unprotectedPolicy(p)
+		p = unprotectedPolicy(p)
 	}
 	if s.OptedOut(vm.ID) {
 		p.Priority = haven.PriorityOff
+	}
+	if vm.StartRequested && p.Priority == haven.PriorityOff {
+		p.Priority = haven.PriorityMedium
 	}
 	return p
 }
@@ -186,5 +196,15 @@ func (s *State) ExplainPolicy(vm *VM) haven.EffectivePolicy {
 	if s.OptedOut(vm.ID) {
 		from["priority"] = haven.PolicyLedger
 	}
-	return haven.EffectivePolicy{Policy: s.PolicyOf(vm), From: from}
+	return haven.EffectivePolicy{Policy: s.ConfiguredPolicy(vm), From: from}
+}
+
+// ConfiguredPolicy is [State.PolicyOf] for people: an operator's start does not change it.
+func (s *State) ConfiguredPolicy(vm *VM) haven.Policy {
+	if !vm.StartRequested {
+		return s.PolicyOf(vm)
+	}
+	configured := *vm
+	configured.StartRequested = false
+	return s.PolicyOf(&configured)
 }

@@ -8,10 +8,11 @@ import "github.com/haven-ha/haven"
 // flag would be omitted from the command, and the VM would become protected.
 func (s *State) canTrackUnprotected() bool { return s.Level >= trackUnprotectedLevel }
 
-// NeverOrdered reports whether a freed VM is unprotected, and so will never get a start order. The
+// NeverOrdered reports whether a freed VM is unprotected, and no operator has asked for a start order. The
 // target's confirmation may then end its migration. Versions below trackUnprotectedLevel reject that.
 func (s *State) NeverOrdered(vm *VM) bool {
-	return vm.Phase == PhaseFreed && s.canTrackUnprotected() && (vm.Unprotected || s.OptedOut(vm.ID))
+	unprotected := vm.Unprotected || s.OptedOut(vm.ID)
+	return vm.Phase == PhaseFreed && s.canTrackUnprotected() && unprotected && !vm.StartRequested
 }
 
 // CountProtected returns the number of protected VMs.

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -35,7 +36,7 @@ func (vm *VM) Relocated() bool {
 }
 
 func (c RelocateVM) apply(s *State, _ Position) error {
-	vm := s.VMs[c.VM]
+	vm := cmp.Or(s.Stranded(c.VM), s.VMs[c.VM])
 	switch {
 	case vm == nil:
 		return reject("VM %s is not protected", c.VM)
@@ -51,6 +52,7 @@ func (c RelocateVM) apply(s *State, _ Position) error {
 	if err := s.checkTarget(c.To, c.ToBoot); err != nil {
 		return err
 	}
+	s.track(vm)
 	record := &Migration{
 		From: vm.Owner, FromBoot: vm.OwnerBoot, To: c.To, ToBoot: c.ToBoot, Request: c.Request,
 		BegunAt: c.Request.Since, EndedAt: c.At, Result: MoveDone, Detail: "it was moved while it was shut off",
@@ -68,7 +70,7 @@ func (c RelocateVM) apply(s *State, _ Position) error {
 }
 
 func (c RelocateVM) events(s *State) []Event {
-	vm := s.VMs[c.VM]
+	vm := s.RecordOf(c.VM)
 	if vm == nil || vm.Epoch != c.Epoch {
 		return nil
 	}

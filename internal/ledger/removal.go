@@ -95,6 +95,7 @@ func (s *State) CheckEmpty(h *Host, stopped bool) error {
 		return rejectReworded(oldIncidentOpen, "incident %s is still open; wait until the VMs of %s have restarted", h.Incident, h.ID)
 	}
 	left, err := s.stoppedVMsLeftOn(h.ID)
+	left = append(left, s.RecordedAtRisk(h)...)
 	if err == nil && len(left) > 0 && !stopped {
 		return rejectReworded(oldStoppedVMs, "these stopped VMs on %s would be lost with their definitions: %s", h.ID, s.namesOf(left))
 	}

@@ -26,7 +26,7 @@ type RemoveHost struct {
 	Host haven.HostID `json:"host"`
 	// Boot must be the registered boot, so that a host that has come back meanwhile is not removed.
 	Boot haven.BootID `json:"boot,omitempty"`
-	// ForgetStoppedVMs allows the host's stopped VMs to be removed too, with their definitions.
+	// ForgetStoppedVMs allows the host's stopped and recorded VMs to be removed too, with their definitions.
 	ForgetStoppedVMs bool `json:"stopped,omitempty"`
 	// LeavesSettings says that the host leaves the settings in the same log entry, so that it cannot
 	// register again. It may then be alive, if it is drained, and its slot becomes free.
@@ -65,6 +65,11 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 		s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, s.VMs[id].Epoch)
 		delete(s.VMs, id)
 	}
+	for id, vm := range s.Recorded {
+		if vm.Owner == c.Host {
+			s.dropRecorded(id)
+		}
+	}
 	for _, vm := range s.VMs {
 		if vm.ReturnTo != nil && vm.ReturnTo.Host == c.Host {
 			vm.ReturnTo = nil
@@ -90,7 +95,7 @@ func (s *State) stoppedVMsLeftOn(host haven.HostID) (stopped []haven.VMID, err e
 		m := vm.OpenMigration()
 		switch {
 		case vm.Owner == host && vm.Phase == PhaseOwned && vm.Desired == DesiredStopped,
-			vm.Owner == host && vm.Phase == PhaseFreed && vm.Unprotected && m == nil:
+			vm.Owner == host && vm.Phase == PhaseFreed && vm.Unprotected && !vm.StartRequested && m == nil:
 			stopped = append(stopped, id)
 		case vm.Owner == host, m != nil && (m.From == host || m.To == host):
 			waiting = append(waiting, id)
@@ -107,7 +112,7 @@ func (s *State) namesOf(ids []haven.VMID) string {
 	const most = 5
 	var names []string
 	for _, id := range ids[:min(len(ids), most)] {
-		names = append(names, s.VMs[id].Name)
+		names = append(names, s.RecordOf(id).Name)
 	}
 	text := strings.Join(names, ", ")
 	if more := len(ids) - len(names); more > 0 {

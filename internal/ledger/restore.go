@@ -78,6 +78,7 @@ func (s *State) Renew(r Renewal) error {
 		p.endIncidents(r)
 		newer := s.newerHosts(p)
 		s.mergeVMs(p, newer, r.At)
+		s.mergeRecorded(p)
 		s.mergeHosts(p, newer, r.At)
 		s.mergeSafetyLimits(p)
 		s.Claims = p.Claims

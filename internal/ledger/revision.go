@@ -143,7 +143,7 @@ func (c NoteUnlocked) apply(s *State, _ Position) error {
 }
 
 func (c NoteDisks) apply(s *State, _ Position) error {
-	vm := s.VMs[c.VM]
+	vm := s.RecordOf(c.VM)
 	switch {
 	case vm == nil:
 		return reject("VM %s is not protected", c.VM)

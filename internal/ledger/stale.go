@@ -23,7 +23,7 @@ func (c ClearStale) apply(s *State, _ Position) error {
 		h.MayHaveUnlistedDefinitions = false
 		return nil
 	}
-	vm := s.VMs[c.VM]
+	vm := s.RecordOf(c.VM)
 	if vm == nil || vm.Epoch != c.Epoch {
 		return reject("VM %s is not at epoch %d", c.VM, c.Epoch)
 	}

@@ -40,6 +40,9 @@ type State struct {
 	Disarm *Disarm                `json:"disarm,omitempty"`
 	Hosts  map[haven.HostID]*Host `json:"hosts"`
 	VMs    map[haven.VMID]*VM     `json:"vms"`
+	// Recorded has the persistent VMs that are not in VMs. Each is Unprotected and in PhaseOwned. Its owner is the host
+	// that its definition was read from, and Desired says whether it was active there.
+	Recorded map[haven.VMID]*VM `json:"recorded,omitempty" level:"8"`
 	// Overrides holds the operators' overrides for individual VMs.
 	Overrides map[haven.VMID]*Override       `json:"wishes,omitempty"`
 	Incidents map[haven.IncidentID]*Incident `json:"incidents"`
@@ -228,8 +231,8 @@ type VM struct {
 	Facts haven.VMFacts `json:"facts,omitzero"`
 	// Revision shows whether the definition is still the newest.
 	Revision VMRevision `json:"revision,omitzero" level:"4"`
-	// Unprotected marks an unprotected VM. The ledger tracks it only while planned work migrates it or shuts
-	// it down, and Haven never starts it.
+	// Unprotected marks an unprotected VM. It is in State.VMs, as a tracked VM, only while Haven migrates it, shuts
+	// it down, or starts it for an operator.
 	Unprotected bool `json:"passenger,omitempty" level:"2"`
 	// Autostart is set if the VM is to start with its host. The flag is restored in libvirt when the
 	// protection ends.
@@ -240,6 +243,10 @@ type VM struct {
 	// is the last one.
 	Owner     haven.HostID `json:"owner"`
 	OwnerBoot haven.BootID `json:"owner_boot"`
+	// OwnerState is the owner's agent state when a recorded VM's definition was read. It is empty in State.VMs.
+	OwnerState haven.StateID `json:"owner_state,omitempty" level:"8"`
+	// StartRequested is set while an operator's start overrides the priority off. It is never set in PhaseOwned.
+	StartRequested bool `json:"start_requested,omitempty" level:"8"`
 	// Epoch grows with each change of owner and each start.
 	Epoch haven.Epoch `json:"epoch"`
 	// Freed records why the VM lost its owner, in PhaseFreed.

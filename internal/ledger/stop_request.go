@@ -55,13 +55,21 @@ func (c StopVM) apply(s *State, _ Position) error {
 		vm.Stop = StopRequest{Epoch: vm.Epoch, At: c.At}
 		vm.ShutdownAskedUntil = time.Time{}
 		return nil
-	case !s.StartCancellable(vm):
+	case s.StartCancellable(vm):
+	case vm.Phase == PhaseFreed && vm.StartRequested:
+		vm.StartRequested = false // Its priority keeps it off again.
+		vm.Hold = haven.Hold{}
+		return nil
+	case s.Level >= RecordedLevel && s.WaitsForStartRequest(vm):
+		return nil
+	default:
 		return reject("%s is being started; try again when it runs", c.VM)
 	}
 	s.markLeftoverDefinition(vm, vm.Owner, vm.LastHost)
 	vm.Phase, vm.Desired, vm.Owner, vm.OwnerBoot = PhaseOwned, DesiredStopped, vm.LastHost, s.Hosts[vm.LastHost].Boot
 	vm.Freed, vm.Hold, vm.QueuedAt = nil, haven.Hold{}, time.Time{}
 	vm.Incident = ""
+	vm.StartRequested = false
 	vm.endOutage("", c.At)
 	vm.forgetFlows()
 	vm.resetAttempts()

@@ -217,6 +217,11 @@ func (s *State) check() error {
 			return fmt.Errorf("VM %q is damaged", id)
 		}
 	}
+	for id, vm := range s.Recorded {
+		if vm == nil || vm.ID != id || !vm.consistent() || s.VMs[id] != nil || s.Hosts[vm.Owner] == nil {
+			return fmt.Errorf("the recorded VM %q is damaged", id)
+		}
+	}
 	for name, t := range s.Tokens {
 		if t == nil || t.Name != name {
 			return fmt.Errorf("token %q is damaged", name)

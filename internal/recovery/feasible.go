@@ -115,7 +115,9 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	if err := checkDisksFree(s, in, cfg, vm); err != nil {
 		return err
 	}
-	want := PlanVMFor(s, vm, cfg)
+	requested := *vm
+	requested.StartRequested = s.Level >= ledger.RecordedLevel
+	want := PlanVMFor(s, &requested, cfg)
 	want.Lacks = unmetBy(vm, hostsLacking(in), in)
 	placement := dryRun(s, in, cfg).placement
 	placement.allowLackingHostsAsLastChoice(vm, &want)

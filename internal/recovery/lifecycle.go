@@ -133,10 +133,10 @@ func receivedInThisBoot(vm *ledger.VM) bool {
 }
 
 // StartsInPlace reports whether a VM must be started directly through libvirt on its own host, instead of by an
-// order. Orders exist only for VMs that Haven restarts after a failure, and they discard what a user has saved. vm
-// is nil if the VM is not in the ledger.
+// order. An order would discard what a user has saved, and a VM that Haven does not restart stays on its host while
+// that has its definition. vm is nil if the VM is neither protected nor tracked.
 func StartsInPlace(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
-	if vm == nil || vm.Unprotected {
+	if vm == nil || (vm.Unprotected && s.Level < ledger.RecordedLevel) {
 		return true
 	}
 	saved := vm.IsStopped() && info.ManagedSave
@@ -254,6 +254,8 @@ func CheckStaysOff(s *ledger.State, in Input, cfg Config, host haven.HostID, id 
 		return false, fmt.Errorf("it is starting on %s or migrating there; try again in a moment", other)
 	}
 	switch vm := s.VMs[id]; {
+	case vm != nil && vm.Phase == ledger.PhaseFreed && vm.StartRequested:
+		return true, nil
 	case vm == nil || vm.IsStopped() || vm.Unprotected:
 		return false, nil
 	case vm.Hold.Reason == haven.HoldContradiction || vm.Hold.Reason == haven.HoldLeaseRevoked:
@@ -334,4 +336,39 @@ func checkMovable(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 		return err
 	}
 	return checkDefinedOnce(s, in, vm.ID)
+}
+
+// StoppedOn returns the VMs that do not run, and that the removal of a host would take out of the cluster.
+func StoppedOn(s *ledger.State, host haven.HostID) (all []*ledger.VM) {
+	for _, id := range s.VMIDs() {
+		if vm := s.VMs[id]; vm.Owner == host && (vm.IsStopped() || s.Stranded(id) != nil) {
+			all = append(all, vm)
+		}
+	}
+	if h := s.Hosts[host]; h != nil {
+		for _, id := range s.RecordedAtRisk(h) {
+			all = append(all, s.Recorded[id])
+		}
+	}
+	return all
+}
+
+// StaysDefined reports whether a recorded VM stays in the cluster when its live host is removed, because another host
+// has a definition of it. latest returns a host's last reported inventory.
+func StaysDefined(s *ledger.State, vm *ledger.VM, latest func(haven.HostID) haven.Inventory) bool {
+	return s.Recorded[vm.ID] != nil && !s.OwnerLost(vm) && definedElsewhere(s, vm, latest)
+}
+
+// CheckDrainStopped returns an error if one of the VMs of StoppedOn can move nowhere.
+func CheckDrainStopped(s *ledger.State, in Input, cfg Config, host haven.HostID) error {
+	latest := func(id haven.HostID) haven.Inventory { return in.Hosts[id].LastInventory() }
+	for _, vm := range StoppedOn(s, host) {
+		if StaysDefined(s, vm, latest) {
+			continue
+		}
+		if _, err := PlaceStopped(s.WithStranded(vm.ID), in, cfg, cmp.Or(s.Stranded(vm.ID), vm), "", nil); err != nil {
+			return fmt.Errorf("%s is shut off and cannot move (%w); --forget leaves such VMs there, unprotected", vm.Name, err)
+		}
+	}
+	return nil
 }

@@ -39,6 +39,7 @@ type Machine struct {
 
 	// VMs.
 	protection   *protector
+	records      *recorder
 	revisions    *reviser
 	monitor      *vmMonitor
 	remediations *remediator
@@ -73,6 +74,7 @@ func New(cfg Config) *Machine {
 	m.shutdowns = newShutdownHandler(sc, m.inventories, m.migrations)
 	m.incidents = newIncidentHandler(sc, m.inventories, m.fencing, m.responses, m.shutdowns)
 	m.protection = newProtector(sc, m.inventories, m.locations, m.migrations)
+	m.records = &recorder{stepContext: sc, progress: map[haven.VMID]*recordProgress{}}
 	m.monitor = newVMMonitor(sc, m.inventories, m.locations, m.responses, m.remediations, m.shutdowns)
 	m.revisions = newReviser(sc, m.inventories, m.locations)
 	m.restarts = newRestarter(sc, m.inventories, m.revisions, m.locations, m.placement, m.migrations)
@@ -120,6 +122,8 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 		m.stepVM(s, s.VMs[id])
 	}
 	m.protection.stepTracked(s)
+	m.protection.clearStaleOfRecorded(s)
+	m.records.step(s)
 	m.placement.checkDisks(s)
 	m.locations.reportUnprotectedDuplicates(s)
 	m.restarts.step(s)
@@ -182,6 +186,8 @@ func (m *Machine) handleDone(s *ledger.State, d Done) {
 		m.restarts.sendDone(s, act, d)
 	case FetchDefinition:
 		m.protection.fetchDone(s, act, d)
+	case CopyDefinition:
+		m.records.copyDone(s, act, d)
 	case Revise:
 		if mine {
 			m.revisions.reviseDone(s, act, d)

@@ -34,6 +34,8 @@ type FetchDefinition struct {
 	VM   haven.VMID
 }
 
+const fetchKeyPrefix = "fetch/"
+
 // Key allows one fence attempt per host at a time.
 func (a Fence) Key() string { return "fence/" + string(a.Host) }
 
@@ -44,7 +46,7 @@ func (a ListVMs) Key() string { return "ask/" + string(a.Host) }
 func (a SendOrder) Key() string { return "send/" + string(a.Order) }
 
 // Key allows one request per host and VM at a time.
-func (a FetchDefinition) Key() string { return "fetch/" + string(a.Host) + "/" + string(a.VM) }
+func (a FetchDefinition) Key() string { return fetchKeyPrefix + string(a.Host) + "/" + string(a.VM) }
 
 // Done is the result of an action. Each action produces exactly one, with Err set if it failed.
 type Done struct {
@@ -77,6 +79,8 @@ type Done struct {
 	Boot       haven.BootID
 	// MissingDisks is set by a FetchDefinition: the disks of an active VM whose paths do not exist on its host.
 	MissingDisks []string
+	// FirmwareBlank is set by a CopyDefinition if libvirt has not created the VM's UEFI variables and TPM state yet.
+	FirmwareBlank bool
 	// NewerDisks is set by a Revise if the definition that it found has even newer disks than those that Revise.Want asked
 	// for.
 	NewerDisks bool

@@ -1,17 +1,17 @@
 package recovery
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// protector decides which VMs the ledger records, and keeps their definitions there up to date.
+// protector decides which VMs the ledger protects or tracks, and keeps their definitions there up to date.
 type protector struct {
 	*stepContext
 	inventories *inventoryCache
@@ -19,6 +19,8 @@ type protector struct {
 	migrations  *migrator
 
 	lastFetch map[string]time.Time // by the action's key and the definition's digest
+	// tooLarge has the digests of the definitions that the ledger cannot keep, and when a report last had each.
+	tooLarge map[string]time.Time
 	// nextFetchHost is the first host that was skipped because too many fetches were in flight.
 	nextFetchHost haven.HostID
 	// managers caches the cloud manager of each freed VM's definition, by digest.
@@ -36,6 +38,7 @@ func newProtector(sc *stepContext, inventories *inventoryCache, locations *vmLoc
 		locations:   locations,
 		migrations:  migrations,
 		lastFetch:   map[string]time.Time{},
+		tooLarge:    map[string]time.Time{},
 		devices:     map[haven.VMID]deviceListing{},
 	}
 }
@@ -91,7 +94,7 @@ func (pr *protector) step(s *ledger.State) {
 	for _, id := range pr.vmIDs {
 		pr.unprotect(s, s.VMs[id])
 	}
-	fetching, total := pr.fetching()
+	fetching, total := pr.countInFlight(fetchKeyPrefix)
 	next, _ := slices.BinarySearch(pr.hostIDs, pr.nextFetchHost)
 	for _, host := range slices.Concat(pr.hostIDs[next:], pr.hostIDs[:next]) {
 		if total == fetchesTotal {
@@ -162,7 +165,7 @@ const ownershipKnownAfter = 2 * time.Second
 // an operator has opted out.
 func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 	why := whyNotSelected(s, pr.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || factsOutdated(vm))
-	if why == "" || vm.Unprotected || changingHost(vm) {
+	if why == "" || vm.Unprotected || vm.StartRequested || changingHost(vm) {
 		return
 	}
 	for _, host := range pr.hostIDs {
@@ -237,6 +240,10 @@ const (
 
 // fetch requests a definition, and reports whether it did.
 func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
+	if _, known := pr.tooLarge[info.DefinitionSHA]; known {
+		pr.tooLarge[info.DefinitionSHA] = pr.now
+		return false
+	}
 	act, again := FetchDefinition{Host: host, VM: info.ID}, fetchAgain
 	vm := s.VMs[info.ID]
 	if vm != nil && vm.Definition.SHA == info.DefinitionSHA && !pr.awaitsProtection(s, vm, info) {
@@ -270,21 +277,11 @@ func (pr *protector) awaitsProtection(s *ledger.State, vm *ledger.VM, info haven
 	return s.CanProtectAgain(vm) || pr.selectedForProtection(s, vm, info)
 }
 
-// fetching counts the fetches in flight, by host and in total.
-func (pr *protector) fetching() (count map[haven.HostID]int, total int) {
-	count = map[haven.HostID]int{}
-	for key := range pr.inFlight {
-		if rest, ok := strings.CutPrefix(key, "fetch/"); ok {
-			host, _, _ := strings.Cut(rest, "/")
-			count[haven.HostID(host)]++
-			total++
-		}
-	}
-	return count, total
-}
-
 // fetchDone handles a fetched definition. A VM is protected only once the ledger has it.
 func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
+	if errors.Is(d.Err, ledger.ErrTooLarge) {
+		pr.tooLarge[d.Info.DefinitionSHA] = pr.now
+	}
 	if d.Err != nil || d.Definition.SHA == "" {
 		return
 	}
@@ -338,5 +335,7 @@ func (pr *protector) someHostLacksNeeds(vm *ledger.VM) bool {
 }
 
 func (pr *protector) pruneFetches() {
-	maps.DeleteFunc(pr.lastFetch, func(_ string, at time.Time) bool { return pr.now.Sub(at) > time.Minute })
+	isOld := func(_ string, at time.Time) bool { return pr.now.Sub(at) > time.Minute }
+	maps.DeleteFunc(pr.lastFetch, isOld)
+	maps.DeleteFunc(pr.tooLarge, isOld)
 }

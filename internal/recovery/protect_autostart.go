@@ -52,13 +52,16 @@ type Instruction struct {
 func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest func(haven.HostID) haven.Inventory) Instruction {
 	var to Instruction
 	for i, info := range inv.VMs {
+		if recorded := s.Recorded[info.ID]; recorded != nil && info.Manager == "" {
+			to.assignLeftover(s, recorded, host, inv, latest)
+		}
 		vm := s.VMs[info.ID]
 		if vm == nil || info.Manager != "" {
 			continue
 		}
 		policy, here := s.PolicyOf(vm), vm.Owner == host && !vm.InAnyMigration()
 		activeTransient := !info.Persistent && info.State.Present()
-		replicates, digest := replicatesFirmware(vm, host), ""
+		replicates, digest := replicatesFirmware(s, vm, host), ""
 		if replicates {
 			digest = vm.Firmware.Digest
 		}
@@ -83,9 +86,9 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 }
 
 // replicatesFirmware reports whether a host should send its UEFI and TPM state of a VM to the ledger.
-func replicatesFirmware(vm *ledger.VM, host haven.HostID) bool {
+func replicatesFirmware(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 	switch {
-	case !vm.Facts.Needs.FirmwareState, vm.Unprotected:
+	case !vm.Facts.Needs.FirmwareState, vm.Unprotected && s.Level < ledger.RecordedLevel:
 		return false
 	case vm.RestoresFirmware(): // The ledger's copy is about to replace the host's files.
 		return false

@@ -14,8 +14,8 @@ import (
 // learn that they must not (P1), and a CLI command that waits for the migration sees the result.
 const keepTrackedFor = 15 * time.Second
 
-// WhyNotTrackable returns why an unprotected VM cannot be tracked, or "". A tracked VM is recorded in
-// the ledger only so that Haven can migrate it for planned work.
+// WhyNotTrackable returns why an unprotected VM cannot be tracked, or "". Haven tracks it
+// in order to migrate it for planned work.
 func WhyNotTrackable(info haven.VMInfo) string {
 	switch {
 	case info.Manager != "":
@@ -41,14 +41,17 @@ func (pr *protector) shouldRecord(s *ledger.State, host haven.HostID, info haven
 	return drainsUnprotected(s.Hosts[host]) && WhyNotTrackable(info) == "", true
 }
 
-// stepTracked advances the tracked VMs: unprotected VMs that are in the ledger only for the duration of planned
-// work, such as draining a host. The ledger marks them as Unprotected.
+// stepTracked advances the tracked VMs: unprotected VMs that are in State.VMs only for the duration of planned
+// work, such as draining a host, or of an operator's start. The ledger marks them as Unprotected.
 func (pr *protector) stepTracked(s *ledger.State) {
 	rested, lingers := pr.idleSince, pr.nextReminder
 	pr.idleSince, pr.nextReminder = map[haven.VMID]time.Time{}, map[haven.VMID]time.Time{}
 	for _, id := range pr.vmIDs {
 		vm := s.VMs[id]
 		if !vm.Unprotected {
+			continue
+		}
+		if vm.StartRequested { // The restarter has it.
 			continue
 		}
 		if vm.Phase == ledger.PhaseFreed {
@@ -124,7 +127,7 @@ func (pr *protector) locateTracked(s *ledger.State, vm *ledger.VM) {
 // because its source died, and the source is running again. For a protected VM, the restart would mark that
 // definition as stale, but a tracked VM is not restarted.
 func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
-	if !vm.Unprotected || vm.Phase != ledger.PhaseFreed || vm.Owner == host {
+	if !vm.Unprotected || vm.StartRequested || vm.Phase != ledger.PhaseFreed || vm.Owner == host {
 		return false
 	}
 	last, source := vm.Migration, s.Hosts[vm.Owner]

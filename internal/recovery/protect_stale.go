@@ -38,6 +38,14 @@ func (pr *protector) clearStale(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
+// clearStaleOfRecorded is clearStale for the recorded VMs.
+func (pr *protector) clearStaleOfRecorded(s *ledger.State) {
+	hasLeftovers := func(vm *ledger.VM) bool { return len(vm.LeftoverDefinitionHosts) > 0 }
+	for _, vm := range recordedWhere(s, hasLeftovers) {
+		pr.clearStale(s, vm)
+	}
+}
+
 // lacksDefinition reports whether a host reports that it has no definition of a VM. A report from before the VM
 // reached its current owner may not yet show a definition that a failed start left.
 func (pr *protector) lacksDefinition(h *ledger.Host, vm *ledger.VM) bool {

@@ -18,7 +18,7 @@ func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 	var queue, rest []vmrestart.WaveVM
 	after := false
 	for _, vm := range s.VMs {
-		if !awaitsStart(vm) || rs.locations.isDuplicate(vm.ID) || vm.Unprotected {
+		if !awaitsStart(vm) || rs.locations.isDuplicate(vm.ID) || (vm.Unprotected && !vm.StartRequested) {
 			continue
 		}
 		w := rs.waveVM(s, vm)

@@ -81,7 +81,7 @@ func newReviser(sc *stepContext, inventories *inventoryCache, locations *vmLocat
 func (rv *reviser) step(s *ledger.State) {
 	for _, id := range rv.vmIDs {
 		vm := s.VMs[id]
-		if vm.Unprotected {
+		if vm.Unprotected && s.Level < ledger.RecordedLevel {
 			continue
 		}
 		disksKnown := vm.Facts.Source.DiskSum != 0
@@ -91,9 +91,16 @@ func (rv *reviser) step(s *ledger.State) {
 			rv.noteArrival(s, vm)
 		}
 		mayBeRevised := disksKnown || vm.Revision.From != ""
-		if mayBeRevised && vm.Phase == ledger.PhaseFreed && !rv.changing[id] {
+		mayStart := vm.Phase == ledger.PhaseFreed && (!vm.Unprotected || vm.StartRequested)
+		if mayBeRevised && mayStart && !rv.changing[id] {
 			rv.request(s, vm)
 		}
+	}
+	// The recorder reads the changes on a host that reports.
+	unreported := func(vm *ledger.VM) bool { return vm.Facts.Source.DiskSum != 0 && !rv.in.Hosts[vm.Owner].Connected }
+	for _, vm := range recordedWhere(s, unreported) {
+		rv.noteDisks(s, vm)
+		rv.noteFirmware(s, vm)
 	}
 }
 

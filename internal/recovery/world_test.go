@@ -23,6 +23,7 @@ import (
 // only when nothing is left to do.
 type world struct {
 	missingDisks []string // on every host
+	copyError    error    // of every CopyDefinition
 
 	backup         []byte // a copy of the ledger
 	tpms           map[haven.VMID]bool
@@ -674,6 +675,16 @@ func (w *world) beginAction(a Action) {
 		w.after(w.delay(a), func() { end(Done{Err: w.finishMigration(a)}) })
 	case ShutDown:
 		w.after(w.delay(a), func() { w.shutDown(a, end) })
+	case CopyDefinition:
+		w.after(w.delay(a), func() {
+			h := w.hosts[a.Host]
+			info, ok := h.vms[a.VM]
+			if !ok || !h.on || !h.agent || !h.network {
+				end(Done{Err: haven.ErrUnavailable})
+				return
+			}
+			end(Done{Info: info, Boot: h.boot, Definition: w.definitionOf(a.VM), Facts: w.factsOf(a.VM), Err: w.copyError})
+		})
 	case FetchDefinition:
 		w.after(w.delay(a), func() {
 			h := w.hosts[a.Host]

@@ -1,11 +1,13 @@
 package libvirt
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,11 +24,13 @@ type BootFiles struct {
 	// Guests is the list of VMs that ran when the host was shut down. With
 	// ON_BOOT=start, libvirt-guests starts them.
 	Guests string
+	// Root is the directory with the script and the settings of libvirt-guests, in usr and etc.
+	Root string
 }
 
 // SystemBootFiles returns the standard paths.
 func SystemBootFiles() BootFiles {
-	return BootFiles{Autostart: "/etc/libvirt/qemu/autostart", Guests: "/var/lib/libvirt/libvirt-guests"}
+	return BootFiles{Autostart: "/etc/libvirt/qemu/autostart", Guests: "/var/lib/libvirt/libvirt-guests", Root: "/"}
 }
 
 // Autostarted returns the VMs that libvirt will autostart, with their links. If some links cannot be
@@ -63,6 +67,46 @@ func (f BootFiles) HoldBack(links []string) error {
 		}
 	}
 	return errors.Join(append(errs, atomicfile.SyncDir(f.Autostart))...)
+}
+
+// GuestsToStart returns the VMs that libvirt-guests will start.
+func (f BootFiles) GuestsToStart() (ids []haven.VMID, err error) {
+	readText := func(name string) string {
+		data, _ := os.ReadFile(filepath.Join(f.Root, name)) // A missing file sets nothing.
+		return string(data)
+	}
+	if GuestsSetting(readText, "ON_BOOT") != "start" {
+		return nil, nil
+	}
+	data, err := os.ReadFile(f.Guests)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read what ran at the shutdown: %w", err)
+	}
+	for word := range strings.FieldsSeq(string(data)) {
+		if id, err := haven.ParseVMID(word); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
+}
+
+// GuestsSetting returns a setting of libvirt-guests, such as ON_BOOT. The default is in its script, and differs between
+// distributions. readText returns the content of a file below the root directory, or "".
+func GuestsSetting(readText func(name string) string, name string) (value string) {
+	assignment := regexp.MustCompile(`(?m)^[ \t]*(?:export[ \t]+)?` + name + `=["']?(\w*)`)
+	script := cmp.Or(readText("usr/libexec/libvirt-guests.sh"), readText("usr/lib/libvirt/libvirt-guests.sh"), readText("usr/lib64/libvirt/libvirt-guests.sh"))
+	if first := assignment.FindStringSubmatch(script); first != nil { // A later one serves the script's "shutdown" command.
+		value = first[1]
+	}
+	for _, file := range []string{"sysconfig/libvirt-guests", "conf.d/libvirt-guests", "default/libvirt-guests"} {
+		if script != "" && !strings.Contains(script, file) && !strings.Contains(script, "/etc/"+filepath.Dir(file)) {
+			continue // The script does not read it.
+		}
+		for _, match := range assignment.FindAllStringSubmatch(readText("etc/"+file), -1) {
+			value = match[1]
+		}
+	}
+	return value
 }
 
 // TakeOffGuests removes the held VMs from the list that libvirt-guests restarts, and returns those

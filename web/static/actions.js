@@ -172,7 +172,8 @@ const ACTIONS = {
       const it = vmOf(vm);
       ask({
         title: `Start ${it.name}?`, submit: "Start",
-        says: [it.protected ? `It starts on ${it.owner} if it can, and otherwise on another host that fits.` : `It starts on ${it.owner}.`],
+        says: [it.protected ? `It starts on ${it.owner} if it can, and otherwise on another host that fits.`
+          : `It starts on ${it.owner}. If that host is off or has lost its definition, it starts on a host that fits.`],
         fields: [WHY], send: (v) => act(onVM(vm, "start"), { reason: v.reason }), done: `${it.name} is starting.`,
       });
     },

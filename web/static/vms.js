@@ -93,13 +93,14 @@ function one(id) {
   if (!vm) return loading(vmPath(id));
   const move = vm.migration;
   const policy = policyInForce(vm);
-  const off = vm.protected ? vm.desired === "stopped" : ["shutoff", "crashed"].includes(vm.state);
+  const off = vm.protected || vm.desired ? vm.desired === "stopped" : ["shutoff", "crashed"].includes(vm.state);
+  const keptOffByPriority = vm.hold?.reason === "action-none";
   const active = ["running", "paused", "stopping"].includes(vm.state);
   return [
     el("p", { class: "lead" }, health(vm), vm.owner && [" on ", link("hosts/" + vm.owner, vm.owner)], vm.protected ? ", protected" : vm.recovered_by ? `, protected by ${vm.recovered_by}` : `, not protected: ${vm.why || vm.not_protected || ""}`),
     el("div", { class: "buttons", role: "group", "aria-label": "Actions for " + vm.name },
       vm.state === "running" && (move && !move.result ? button("migrate-cancel", { vm: vm.vm }) : button("migrate", { vm: vm.vm })),
-      !vm.manager && (off ? button("start", { vm: vm.vm }) : active && button("shutdown", { vm: vm.vm })),
+      !vm.manager && (off || keptOffByPriority ? button("start", { vm: vm.vm }) : active && button("shutdown", { vm: vm.vm })),
       !vm.manager && off && button("move", { vm: vm.vm }),
       vm.hold && vm.hold.reason === "needs-operator" && button("retry", { vm: vm.vm }), button("policy", { vm: vm.vm }), button("protection", { vm: vm.vm })),
     vm.summary && vm.summary.severity !== "ok" && el("div", { class: "incident " + severityOf(vm.summary).tone, "data-key": "summary" }, sentences(vm.summary)),

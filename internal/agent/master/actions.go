@@ -55,6 +55,10 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Action) {
 		defer cancel()
 		ac.FetchDefinition(ctx, act, &d)
 		ac.ProtectErrors.note(act.VM, d.Err)
+	case recovery.CopyDefinition:
+		ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
+		defer cancel()
+		ac.copyDefinition(ctx, act, &d)
 	case recovery.Revise:
 		d.Err = ac.revise(ctx, m, act, &d)
 	case recovery.DisableAutostart:

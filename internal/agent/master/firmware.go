@@ -3,6 +3,7 @@ package master
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -44,7 +45,7 @@ func (ac *Actions) saveFirmware(ctx context.Context, from haven.HostID, u peer.F
 func (ac *Actions) compareFirmware(u peer.FirmwareUpdate) (unchanged, newTPM bool) {
 	var stored []byte
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if vm := s.VMs[u.VM]; vm != nil {
+		if vm := s.RecordOf(u.VM); vm != nil {
 			stored = vm.Firmware.Data
 		}
 	})
@@ -62,7 +63,8 @@ func (ac *Actions) compareFirmware(u peer.FirmwareUpdate) (unchanged, newTPM boo
 func (ac *Actions) ResealFirmware(ctx context.Context, keyID string) error {
 	var old []ledger.VM // one for each copy
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, vm := range s.VMs {
+		for _, id := range slices.Concat(s.VMIDs(), s.RecordedIDs()) {
+			vm := s.RecordOf(id)
 			copies := []ledger.FirmwareCopy{vm.Firmware}
 			for _, e := range vm.FirmwareHistory.States {
 				copies = append(copies, e.Copy)

@@ -53,6 +53,9 @@ type vmOperation struct {
 	hostBusy bool
 	// overtaken is set if a start of the VM got in the way of the latest attempt, which may then be repeated.
 	overtaken bool
+	// stranded is set if record is the result of ledger.State.Stranded. wasShutOff is then set if the VM's host last
+	// reported it as shut off.
+	stranded, wasShutOff bool
 }
 
 // operate runs one request for a VM at a time, with the VM's present state.
@@ -100,6 +103,7 @@ func (op *vmOperation) markIfBusy(err error) error {
 // readRecord copies the VM's record, and reports whether its host may be on.
 func (op *vmOperation) readRecord() (hostOn bool) {
 	op.sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		s = op.stateFor(s)
 		op.record = nil
 		if vm := s.VMs[op.VM]; vm != nil {
 			op.record, op.Host = new(*vm), vm.Owner
@@ -140,7 +144,9 @@ func (op *vmOperation) refuse(format string, args ...any) error {
 // check applies a rule to the cluster as it is now.
 func (op *vmOperation) check(rule func(*ledger.State, recovery.Input, recovery.Config) error) (err error) {
 	var input recovery.Input
-	op.sv.withRecoveryInput(op.term, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { input, err = in, rule(s, in, cfg) })
+	op.sv.withRecoveryInput(op.term, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
+		input, err = in, rule(op.stateFor(s), in, cfg)
+	})
 	switch {
 	case err == nil:
 		return nil
@@ -183,15 +189,19 @@ func (op *vmOperation) fetchDefinition(ctx context.Context) (d recovery.Done, er
 	if !op.info.Persistent {
 		return d, op.refuse("it is not protected, and no host that responds has its definition")
 	}
-	op.sv.reconciler.actions.FetchDefinition(ctx, recovery.FetchDefinition{Host: op.Host, VM: op.VM}, &d)
+	if op.record == nil && op.sv.d.Ledger.Level() >= ledger.RecordedLevel {
+		op.sv.reconciler.actions.copyDefinition(ctx, recovery.CopyDefinition{Host: op.Host, VM: op.VM}, &d)
+	} else {
+		op.sv.reconciler.actions.FetchDefinition(ctx, recovery.FetchDefinition{Host: op.Host, VM: op.VM}, &d)
+	}
 	if d.Err != nil {
 		return d, op.refuse("%s cannot read its definition: %s", op.Host, plain.Error(d.Err))
 	}
 	return d, nil
 }
 
-// StartVM starts a stopped VM. A protected VM is normally marked in the ledger as waiting for a start, and the
-// recovery machine then chooses a host. If the VM is still running after a request to shut it down, StartVM
+// StartVM starts a stopped VM. A protected VM, or one whose host is lost, is marked in the ledger as waiting for a
+// start, and the recovery machine then chooses a host. If the VM is still running after a request to shut it down, StartVM
 // withdraws that request. For a VM that runs, it succeeds with a note for the operator.
 func (sv *Server) StartVM(ctx context.Context, q VMRequest) (note string, err error) {
 	err = sv.operate(ctx, q, "start", func(op *vmOperation, ctx context.Context) error {
@@ -215,15 +225,25 @@ func (sv *Server) StartVM(ctx context.Context, q VMRequest) (note string, err er
 }
 
 func (op *vmOperation) start(ctx context.Context) error {
-	vm, inPlace := op.record, false
-	op.sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { inPlace = recovery.StartsInPlace(s, vm, op.info) })
+	if err := op.useStranded(); err != nil {
+		return err
+	}
+	vm := op.record
+	var inPlace, waitsForRequest bool
+	op.sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		inPlace = recovery.StartsInPlace(s, vm, op.info)
+		waitsForRequest = vm != nil && recovery.OnlyPriorityKeepsOff(s, vm)
+	})
 	switch {
 	case inPlace:
 		return op.startInPlace(ctx)
-	case vm.Hold.Reason != "" && vm.Desired == ledger.DesiredRunning:
+	case vm.Hold.Reason != "" && vm.Desired == ledger.DesiredRunning && !waitsForRequest:
 		return api.Refused("%s is on hold: %s. For the next step, run: haven explain %s", vm.Name, plain.VMHoldTitle(vm.Hold.Reason), plain.ShellQuote(vm.Name))
 	}
 	err := op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+		if waitsForRequest {
+			return recovery.CheckRetry(s, vm)
+		}
 		if !s.VMs[op.VM].IsStopped() {
 			return nil // For a VM in any other state, the ledger accepts or rejects the command below.
 		}

@@ -25,6 +25,7 @@ func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.FetchDefini
 // not store the facts or the definition.
 func (ac *Actions) takeDefinition(answer peer.DefinitionAnswer, d *recovery.Done) (err error) {
 	d.Info, d.Boot, d.Facts, d.MissingDisks = answer.Info, answer.Boot, answer.Facts, answer.MissingDisks
+	d.FirmwareBlank = answer.FirmwareBlank
 	if err = ledger.CheckFacts(answer.Facts); err == nil {
 		d.Definition, err = ac.packer.Pack(answer.XML)
 	}

@@ -26,6 +26,9 @@ func (op *vmOperation) relocate(ctx context.Context) error {
 	if op.active() {
 		return op.refuse("it has just been started; repeat the command to migrate it live")
 	}
+	if err := op.useStranded(); err != nil {
+		return err
+	}
 	if op.record == nil {
 		if err := op.track(ctx); err != nil {
 			return err
@@ -73,6 +76,7 @@ func (op *vmOperation) track(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	op.sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { d.Facts = recovery.FactsOfCopy(s.Recorded[op.VM], d) })
 	unlisted := &ledger.VM{
 		ID: op.VM, Name: op.Name, Owner: op.Host, OwnerBoot: d.Boot, Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped,
 		Facts: d.Facts, Unprotected: true,
@@ -123,9 +127,10 @@ func (op *vmOperation) buildReceiveRequest(ctx context.Context) (q peer.ReceiveR
 		return q, op.refuse("%s. Start it first with 'haven vm start %s'", recovery.FirmwareProblem(now).Problem, plain.ShellQuote(op.Name))
 	}
 	q.Name, q.Details = op.record.Name, *startDetails(op.sv.d.Ledger.Level(), op.record, "", q.XML)
-	if op.info.Persistent {
-		q.Details.CheckDisks = nil // Its host has just confirmed the disks.
-	} else { // Without a definition in libvirt, a CD image cannot be ejected, so it must not block the move.
+	if op.info.Persistent || op.wasShutOff {
+		q.Details.CheckDisks = nil // Its host has confirmed the disks. An overlay of one belongs to a clone.
+	}
+	if !op.info.Persistent { // Without a definition in libvirt, a CD image cannot be ejected, so it must not block the move.
 		q.Details.Needs = slices.DeleteFunc(slices.Clone(q.Details.Needs), haven.Need.Optional)
 	}
 	return q, nil

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/agent/host/report"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/api/peer"
@@ -90,6 +91,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		to := recovery.Instruct(s, r.Host, rep.LastInventory, sv.d.Evidence.LastInventoryOf)
 		ack.Protected, ack.SetAside = to.Protected, to.SetAside
+		ack.Recorded = recordedOn(s, r.Host, rep.LastInventory)
 		if h := s.Hosts[r.Host]; h != nil {
 			ack.Slot, ack.Drained, ack.PowersOff = h.Slot, s.Drained(h), s.Shutdown.PowersOff(h)
 			if h.Boot == r.Boot {
@@ -105,6 +107,12 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	sv.reconciler.Revoked.record(r.Identity, ack.Lease, time.Now())
 	if ack.ProtectedSHA = sv.d.Evidence.ProtectedFingerprint(r.Host, ack.Protected); ack.ProtectedSHA == r.ProtectedSHA {
 		ack.Protected = nil
+	}
+	if len(ack.Recorded) > 0 {
+		ack.RecordedSHA = evidence.Fingerprint(ack.Recorded)
+	}
+	if ack.RecordedSHA == r.RecordedSHA {
+		ack.Recorded = nil
 	}
 	if news {
 		sv.d.Detector.Wake()

@@ -66,30 +66,15 @@ func (cm *Commands) isStoppedVM(name string) (stopped bool) {
 			return
 		}
 		justStopped := known.Runs() && !known.InAnyMigration() && haven.VMInfo{State: vm.State, Reason: vm.Reason}.StateClass() == haven.ClassStopped
-		stopped = known.IsStopped() || justStopped
+		stopped = known.IsStopped() || justStopped || s.Stranded(vm.VM) != nil
 	})
 	return stopped
-}
-
-// stoppedOn returns the ledger's VMs that are stopped on a host.
-func stoppedOn(s *ledger.State, host haven.HostID) (all []*ledger.VM) {
-	for _, id := range s.VMIDs() {
-		if vm := s.VMs[id]; vm.Owner == host && vm.IsStopped() {
-			all = append(all, vm)
-		}
-	}
-	return all
 }
 
 // CheckDrainStopped refuses the removal of a host that has a stopped VM which can move nowhere.
 func (cm *Commands) CheckDrainStopped(host haven.HostID) error {
 	return cm.checkFeasible("cannot drain "+string(host), false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
-		for _, vm := range stoppedOn(s, host) {
-			if _, err := recovery.PlaceStopped(s, in, cfg, vm, "", nil); err != nil {
-				return fmt.Errorf("%s is shut off and cannot move (%w); --forget leaves such VMs there, unprotected", vm.Name, err)
-			}
-		}
-		return nil
+		return recovery.CheckDrainStopped(s, in, cfg, host)
 	})
 }
 
@@ -97,7 +82,7 @@ func (cm *Commands) CheckDrainStopped(host haven.HostID) error {
 func (cm *Commands) DrainStopped(ctx context.Context, host haven.HostID, by, reason string) (first error) {
 	var all []master.VMRequest
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, vm := range stoppedOn(s, host) {
+		for _, vm := range recovery.StoppedOn(s, host) {
 			all = append(all, master.VMRequest{VM: vm.ID, Name: vm.Name, Host: host, Act: client.Act{By: by, Reason: reason}, Commit: cm.audit.commitAudited})
 		}
 	})

@@ -35,7 +35,11 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 		return nil, api.Refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
 	}
 	override := ledger.SetOverride{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
-	if err := cm.audit.commitAudited(ctx, override); err != nil {
+	commands := []ledger.Command{override}
+	if override.Protect == ledger.ProtectNo && vm.Reason == client.ReasonDefinitionLost {
+		commands = append(commands, cm.dropRecord(vm.VM)...)
+	}
+	if err := cm.audit.commitAudited(ctx, commands...); err != nil {
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
@@ -45,6 +49,16 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	}
 	cm.d.Planner.Replan(ctx)
 	return cm.d.Views.VM(string(vm.VM))
+}
+
+// dropRecord returns the command that gives up a recorded VM which no host has, and so nobody can undefine.
+func (cm *Commands) dropRecord(id haven.VMID) (commands []ledger.Command) {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if vm := s.Recorded[id]; vm != nil {
+			commands = append(commands, ledger.DropRecordedVM{VM: id, Host: vm.Owner, DefinitionSHA: vm.Definition.SHA})
+		}
+	})
+	return commands
 }
 
 // unprotectWait bounds the wait for the end of a VM's protection, which needs a report from its host.

@@ -16,7 +16,7 @@ import (
 )
 
 // readVMs answers a question about VMs at the master or, without one, from what this host last knew.
-// Only the master knows the unprotected VMs, so only the master can say that a VM does not exist.
+// Only the master knows the transient VMs and cloud managers' guests, so only the master can say that a VM does not exist.
 func (ap *API) readVMs(ctx context.Context, c *api.Call, timeout time.Duration, read func(*views.Views) (any, error)) (any, error) {
 	if ap.d.Consensus.IsMaster() {
 		return read(ap.d.Views)
@@ -31,7 +31,7 @@ func (ap *API) readVMs(ctx context.Context, c *api.Call, timeout time.Duration, 
 	}
 	answer, err := read(ap.d.Views.WithLedger(known))
 	if errors.Is(err, haven.ErrNotFound) {
-		err = fmt.Errorf("no master can be reached, and %s knows no protected VM %q; see 'haven status': %w", ap.d.Host, c.Path("vm"), haven.ErrUnavailable)
+		err = fmt.Errorf("no master can be reached, and %s knows no VM %q; see 'haven status': %w", ap.d.Host, c.Path("vm"), haven.ErrUnavailable)
 	}
 	return answer, err
 }

@@ -21,7 +21,7 @@ import (
 // BootGate keeps libvirt and libvirt-guests from starting protected VMs, which may have been restarted on
 // another host while this one was down. It runs before those services at each boot. It needs no
 // configuration, network or agent: it reads only the list of VMs whose autostart the agent has taken over,
-// from the data directory.
+// from the data directory. It also defers the start of the unprotected VMs on that list.
 func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 	store := vms.AutostartFile(filepath.Join(dataDir, vms.AutostartFileName))
 	all, err := store.Load()
@@ -35,7 +35,7 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 	errs := []error{err}
 	for id, paths := range links {
 		was, taken := all[id]
-		if !taken || was.Lost {
+		if !taken || !was.Protected() {
 			continue
 		}
 		// Someone has switched autostart on again. Record that, so that it is restored when the VM's protection
@@ -51,10 +51,40 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 		}
 		_, _ = fmt.Fprintf(out, "%s is protected: disabled its autostart again, because Haven starts it\n", was.Name)
 	}
-	off, err := files.TakeOffGuests(func(id haven.VMID) bool { was, taken := all[id]; return taken && !was.Lost })
+	off, err := files.TakeOffGuests(func(id haven.VMID) bool { was, taken := all[id]; return taken && was.Protected() })
 	for _, id := range off {
 		_, _ = fmt.Fprintf(out, "%s is protected: Haven starts it instead of libvirt-guests\n", all[id].Name)
 	}
+	return errors.Join(append(errs, err, deferRecorded(store, all, links, files, out))...)
+}
+
+// deferRecorded leaves the start of the recorded VMs in all to the agent, which first asks whether an operator has
+// started them elsewhere. If that cannot be saved, nothing would start them, so they stay with libvirt (P12).
+func deferRecorded(store vms.AutostartStore, all map[haven.VMID]vms.AutostartRecord, links map[haven.VMID][]string, files libvirt.BootFiles, out io.Writer) error {
+	resumed, err := files.GuestsToStart()
+	errs := []error{err}
+	var deferred []haven.VMID
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		was, autostarts := all[id], len(links[id]) > 0
+		if was.Recorded && (autostarts || slices.Contains(resumed, id)) {
+			was.Deferred, was.Autostart = true, was.Autostart || autostarts
+			all[id] = was
+			deferred = append(deferred, id)
+		}
+	}
+	if len(deferred) == 0 {
+		return err
+	}
+	if err := store.Save(all); err != nil {
+		return fmt.Errorf("cannot defer the start of unprotected VMs: %w", err)
+	}
+	for _, id := range deferred {
+		if len(links[id]) > 0 {
+			errs = append(errs, files.HoldBack(links[id]))
+		}
+		_, _ = fmt.Fprintf(out, "%s may have been started on another host: the agent checks that, and then starts it\n", all[id].Name)
+	}
+	_, err = files.TakeOffGuests(func(id haven.VMID) bool { return slices.Contains(deferred, id) })
 	return errors.Join(append(errs, err)...)
 }
 
@@ -64,7 +94,7 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 func BootGateBlocks(dataDir string, id haven.VMID) bool {
 	all, err := vms.AutostartFile(filepath.Join(dataDir, vms.AutostartFileName)).Load()
 	was, taken := all[id]
-	return err != nil || (taken && !was.Lost)
+	return err != nil || (taken && was.Protected())
 }
 
 // RestoreAutostart restores the autostart flags that Haven switched off. Use it only on a host that leaves

@@ -3,6 +3,7 @@ package system
 import (
 	"context"
 	"errors"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -139,4 +140,37 @@ func (m *memoryAutostartStore) Load() (map[haven.VMID]vms.AutostartRecord, error
 func (m *memoryAutostartStore) Save(all map[haven.VMID]vms.AutostartRecord) error {
 	m.all = maps.Clone(all)
 	return nil
+}
+
+// P1 and P12: the agent starts a recorded VM in libvirt's place, but only one that libvirt would have started.
+func TestBootGateDefersRecordedVMs(t *testing.T) {
+	for onBoot, resumed := range map[string]bool{"start": true, "ignore": false} {
+		dir := t.TempDir()
+		files := libvirt.BootFiles{Autostart: filepath.Join(dir, "autostart"), Guests: filepath.Join(dir, "libvirt-guests"), Root: dir}
+		store := vms.AutostartFile(filepath.Join(dir, vms.AutostartFileName))
+		recorded := vms.AutostartRecord{Name: "lab", Here: true, Recorded: true}
+		err := errors.Join(
+			os.Mkdir(files.Autostart, 0o700),
+			os.MkdirAll(filepath.Join(dir, "etc/default"), 0o700),
+			os.WriteFile(filepath.Join(dir, "etc/default/libvirt-guests"), []byte("ON_BOOT="+onBoot+"\n"), 0o600),
+			os.WriteFile(filepath.Join(files.Autostart, "lab.xml"), world.XML(gateVM1, "lab", 512), 0o600),
+			os.WriteFile(files.Guests, []byte("default "+gateVM2+"\n"), 0o600),
+			store.Save(map[haven.VMID]vms.AutostartRecord{gateVM1: recorded, gateVM2: recorded}),
+		)
+		if err := errors.Join(err, BootGate(dir, files, io.Discard)); err != nil {
+			t.Fatal(err)
+		}
+		all, err := store.Load()
+		if autostarted := all[gateVM1]; err != nil || !autostarted.Deferred || !autostarted.Autostart {
+			t.Errorf("ON_BOOT=%s: the VM with autostart has the record %+v, %v", onBoot, autostarted, err)
+		}
+		if ran := all[gateVM2]; ran.Deferred != resumed || ran.Autostart {
+			t.Errorf("ON_BOOT=%s: the VM that ran at the shutdown has the record %+v", onBoot, ran)
+		}
+		links, _ := files.Autostarted()
+		left, _ := files.GuestsToStart()
+		if len(links)+len(left) > 0 || BootGateBlocks(dir, gateVM1) {
+			t.Errorf("ON_BOOT=%s: libvirt would start %v and %v, or a start by hand is blocked", onBoot, links, left)
+		}
+	}
 }

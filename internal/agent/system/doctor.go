@@ -85,8 +85,8 @@ func (r Real) askLibvirt(ctx context.Context, m diagnose.MachineFacts) (*doctor.
 	if err != nil {
 		return &doctor.VMManager{Error: "cannot read the list of VMs whose autostart Haven manages: " + err.Error()}, nil
 	}
-	// Haven takes over the autostart of each protected VM. Lost marks a VM that is no longer protected.
-	protected := func(id haven.VMID) bool { was, is := taken[id]; return is && !was.Lost }
+	// Haven takes over the autostart of each protected VM.
+	protected := func(id haven.VMID) bool { was, is := taken[id]; return is && was.Protected() }
 	return diagnose.VMFacts(ctx, libvirt.Hypervisor{Client: virt}, protected, m)
 }
 

@@ -69,6 +69,9 @@ func releaseVMs(ctx context.Context, which handover.AutostartScope, all map[have
 			}
 			continue
 		}
+		if was.Recorded && !was.Deferred { // libvirt has its autostart.
+			continue
+		}
 		if was.Lost { // It is no longer protected, so its autostart is the operator's.
 			fmt.Fprintf(out, "%s did not get its autostart back. If it belongs here, run: virsh autostart %s\n", was.Name, plain.ShellQuote(was.Name))
 			continue

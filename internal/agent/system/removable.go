@@ -31,7 +31,7 @@ func CheckUninstall(configPath string) error {
 	}
 	var names []string
 	for _, was := range all {
-		if was.Here {
+		if was.Here && !was.Recorded {
 			names = append(names, was.Name)
 		}
 	}

@@ -80,6 +80,7 @@ type Calls struct {
 	// The master to a host. A migration's source also calls FinishMigration.
 	Inventory        *Endpoint[uint64, haven.Inventory]
 	Definition       *Endpoint[haven.VMID, DefinitionAnswer]
+	CopyDefinition   *Endpoint[haven.VMID, DefinitionAnswer] // of a VM that stays unprotected
 	Revise           *Endpoint[ReviseRequest, ReviseAnswer]
 	ImageLocks       *Endpoint[ImageLocksRequest, ImageLocks]
 	Order            *Endpoint[OrderRequest, haven.OrderReport]
@@ -170,6 +171,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 
 	c.Inventory.uri = func(generation uint64) string { return fmt.Sprintf("%s?generation=%d", PathInventory, generation) }
 	c.Definition.uri = func(vm haven.VMID) string { return strings.Replace(PathDefinition, "{vm}", string(vm), 1) }
+	c.CopyDefinition.uri = func(vm haven.VMID) string { return strings.Replace(PathCopyDefinition, "{vm}", string(vm), 1) }
 	c.LockPlaces.uri = func(of haven.HostID) string { return PathLockPlaces + "?of=" + url.QueryEscape(string(of)) }
 	return c
 }
@@ -179,6 +181,7 @@ func (c *Calls) addMastersCalls() {
 	const small, large = client.MaxSmallBytes, client.MaxAnswerBytes
 	c.Inventory = add[uint64, haven.Inventory](c, "GET "+PathInventory, 0, MaxInventoryBytes, decodeGeneration)
 	c.Definition = add[haven.VMID, DefinitionAnswer](c, "GET "+PathDefinition, 0, MaxOrderBytes, decodeVM)
+	c.CopyDefinition = add[haven.VMID, DefinitionAnswer](c, "GET "+PathCopyDefinition, 0, MaxOrderBytes, decodeVM)
 	c.Revise = add[ReviseRequest, ReviseAnswer](c, "POST "+PathRevise, MaxOrderBytes, MaxOrderBytes, strict)
 	c.ImageLocks = add[ImageLocksRequest, ImageLocks](c, "POST "+PathImageLocks, MaxExamineBytes, large, strict)
 	c.Order = add[OrderRequest, haven.OrderReport](c, "POST "+PathOrders, MaxOrderBytes, small, strict)

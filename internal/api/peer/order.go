@@ -37,6 +37,19 @@ type DefinitionAnswer struct {
 	Facts haven.VMFacts `json:"facts,omitzero"`
 	// MissingDisks are the disks of an active VM whose paths do not exist on the host, as after the loss of a mount.
 	MissingDisks []string `json:"missing_disks,omitempty"`
+	// FirmwareBlank is set in a copy if libvirt has not created the VM's UEFI variables and TPM state yet.
+	FirmwareBlank bool `json:"firmware_blank,omitempty"`
+}
+
+// RecordedVM is an unprotected VM of a host, of which the ledger has a copy.
+type RecordedVM struct {
+	VM   haven.VMID `json:"vm"`
+	Name string     `json:"name"`
+	// MayRunElsewhere is set if an operator could start it on another host while this one is off.
+	MayRunElsewhere bool `json:"may_run_elsewhere,omitempty"`
+	// Firmware and FirmwareDigest are as in [haven.VMAssignment].
+	Firmware       bool   `json:"firmware,omitempty"`
+	FirmwareDigest string `json:"firmware_digest,omitempty"`
 }
 
 // DisableAutostartRequest asks an agent to take over a VM's autostart from libvirt, because the VM is about

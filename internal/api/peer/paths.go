@@ -33,6 +33,7 @@ const (
 // Paths of calls from the master to a host.
 const (
 	PathInventory        = "/v1/agent/inventory"
+	PathCopyDefinition   = "/v1/agent/vms/{vm}/definition-copy"
 	PathDefinition       = "/v1/agent/vms/{vm}/definition"
 	PathOrders           = "/v1/agent/orders"
 	PathProbe            = "/v1/agent/probe"

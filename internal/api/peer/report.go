@@ -52,6 +52,8 @@ type Report struct {
 	SentCapabilities *haven.HostCapabilities `json:"offers,omitempty"`
 	// ProtectedSHA is the digest of the list of protected VMs from an earlier Ack.
 	ProtectedSHA string `json:"protected_sha,omitempty"`
+	// RecordedSHA is the same for the list of recorded VMs.
+	RecordedSHA string `json:"recorded_sha,omitempty"`
 	// Ready holds the results of the readiness checks that the master requested.
 	Ready []VMReady `json:"ready,omitempty"`
 	// Trials holds the results of Ack.Trials, sorted.
@@ -271,6 +273,10 @@ type Ack struct {
 	SetAside  []haven.VMID         `json:"set_aside,omitempty"`
 	// ProtectedSHA is the digest of Protected, which is omitted if the report had the same digest.
 	ProtectedSHA string `json:"protected_sha,omitempty"`
+	// Recorded lists the host's recorded VMs. It is omitted if the report had the same RecordedSHA, which is
+	// empty for an empty list.
+	Recorded    []RecordedVM `json:"recorded,omitempty"`
+	RecordedSHA string       `json:"recorded_sha,omitempty"`
 	// LeaveRunning is the reason why the agent must not stop VMs if it is isolated: recovery is
 	// disarmed, or its host is in maintenance. If empty, the configured response applies.
 	LeaveRunning string `json:"leave_running,omitempty"`

@@ -144,8 +144,8 @@ func TestDailyMessagesAreTrue(t *testing.T) {
 			l.expect("haven vms -o json", cli.ExitOK, `"stale": ?true`)
 			l.expect("haven explain {vm}", cli.ExitOK, "last known state")
 			l.expect("haven vm show {vm} --xml", cli.ExitOK, "<name>{vm}</name>", "last knew: {vm} was on {host}")
-			l.expect("haven vm show template --xml", cli.ExitRefused, "only the definitions of protected VMs")
-			l.expect("haven vm show template", cli.ExitUnreachable, "knows no protected VM")
+			l.expect("haven vm show template --xml", cli.ExitRefused, "has no definition of")
+			l.expect("haven vm show template", cli.ExitUnreachable, "knows no VM")
 		},
 		"a disk is missing": func(l lifecycle) {
 			for _, h := range l.Hosts() {
@@ -206,13 +206,17 @@ func TestDailyMessagesAreTrue(t *testing.T) {
 		},
 		"a removal names what it would lose": func(l lifecycle) {
 			const lost = "defined only on {host}.*: template"
-			l.defineTemplate(l.h, 7)
+			device := "<hostdev mode='subsystem' type='pci'><source><address domain='0' bus='1' slot='0' function='0'/></source></hostdev></devices>"
+			l.h.Machine.UserDefine(bytes.Replace(world.XML(sim.VMID(7), "template", 64), []byte("</devices>"), []byte(device), 1))
+			l.Sleep(10 * time.Second)
 			l.expect("haven host remove {host}", cli.ExitRefused, "Add --drain", lost)
 			l.shutDown()
 			l.h.PowerOff(false)
 			l.Sleep(30 * time.Second)
-			l.expect("haven host remove {host}", cli.ExitRefused, "{vm}. Add --drain .* --forget", lost)
-			l.expect("haven host remove {host} --drain", cli.ExitOK, lost, "is removed")
+			l.expect("haven host remove {host}", cli.ExitRefused, "template and {vm}. Add --drain .* --forget")
+			l.expect("haven host remove {host} --drain", cli.ExitRefused, "cannot move template", "repeat this command with --forget")
+			l.expect("haven host remove {host} --forget", cli.ExitOK, "is removed")
+			l.expect("haven vms {vm}", cli.ExitOK)
 		},
 	})
 }

@@ -64,7 +64,7 @@ func (k hookHost) HasLeftover(id haven.VMID) bool {
 	k.h.mu.Lock()
 	defer k.h.mu.Unlock()
 	record, taken := k.h.disk.taken[id]
-	return taken && !record.Lost
+	return taken && record.Protected()
 }
 
 // The simulated libvirt runs no hook for a migration, and no simulated user overrides the guard.

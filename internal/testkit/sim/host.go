@@ -261,11 +261,15 @@ func (h *Host) mountWhenRunning(boot haven.BootID) {
 }
 
 // bootGate clears the autostart flags that the agent has taken over, as haven-gate does before libvirt
-// starts.
+// starts. It leaves the start of a recorded VM to the agent.
 func (h *Host) bootGate() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for id := range h.disk.taken {
+	for id, record := range h.disk.taken {
+		if record.Recorded && h.Machine.Autostarts(id) {
+			record.Deferred, record.Autostart = true, true
+			h.disk.taken[id] = record
+		}
 		h.Machine.Autostart(id, false)
 	}
 }

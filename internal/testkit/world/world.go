@@ -311,6 +311,13 @@ func (m *Machine) Autostart(id haven.VMID, on bool) {
 	}
 }
 
+// Autostarts reports whether a VM has the autostart flag.
+func (m *Machine) Autostarts(id haven.VMID) bool {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	return m.vms[id] != nil && m.vms[id].info.Autostart
+}
+
 // run starts a VM and checks for safety violations. The caller holds the world's lock.
 func (m *Machine) run(v *vm, how How) {
 	m.w.runGuests()

@@ -38,7 +38,7 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 	if ack.WantInventory {
 		return true // The master lacks the inventory, so its lists of VMs mean nothing yet.
 	}
-	rp.d.Definitions.SetInstructions(ack.Protected, ack.SetAside)
+	rp.d.Definitions.SetInstructions(ack.Protected, ack.Recorded, ack.SetAside)
 	rp.setPlannedDeparture(ack.Drained, ack.PowersOff)
 	return true
 }

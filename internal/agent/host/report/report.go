@@ -88,6 +88,8 @@ type reportLoop struct {
 	sentGuests                string
 	sentUsage                 *usage.Report
 	protected                 evidence.ProtectedList // of the last answer
+	recorded                  []peer.RecordedVM      // of the last answer
+	recordedSHA               string
 	// began is the time since boot just before the last report was built, and sentWatchdog the watchdog state in that report.
 	began        time.Duration
 	sentWatchdog haven.Watchdog
@@ -132,7 +134,7 @@ func (r *reportLoop) send(ctx context.Context, master haven.HostID) (peer.Ack, e
 	if r.sentTo == master && r.sentGuests == rep.GuestsSHA {
 		rep.SentGuests = nil
 	}
-	rep.ProtectedSHA = r.protected.SHA
+	rep.ProtectedSHA, rep.RecordedSHA = r.protected.SHA, r.recordedSHA
 	used := r.rp.d.Inventory.Usage()
 	if r.sentTo != master || r.sentUsage != used {
 		rep.Usage = used
@@ -153,6 +155,10 @@ func (r *reportLoop) send(ctx context.Context, master haven.HostID) (peer.Ack, e
 		ack.Protected = r.protected.VMs
 	}
 	r.protected = evidence.ProtectedList{VMs: ack.Protected, SHA: ack.ProtectedSHA}
+	if ack.RecordedSHA == r.recordedSHA {
+		ack.Recorded = r.recorded
+	}
+	r.recorded, r.recordedSHA = ack.Recorded, ack.RecordedSHA
 	return ack, nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -31,6 +32,7 @@ type DefinitionEditor interface {
 type instructions struct {
 	At        time.Time
 	Protected []haven.VMAssignment
+	recorded  []peer.RecordedVM
 	setAside  []haven.VMID
 }
 
@@ -44,15 +46,16 @@ const (
 
 // SetInstructions takes the master's latest instructions for the definitions on this host. Only the
 // report loop calls it.
-func (df *Definitions) SetInstructions(protected []haven.VMAssignment, setAside []haven.VMID) {
+func (df *Definitions) SetInstructions(protected []haven.VMAssignment, recorded []peer.RecordedVM, setAside []haven.VMID) {
 	protected = df.withoutManaged(protected)
 	df.protected.Store(&protected)
+	df.recorded.Store(&recorded)
 	df.candidates.settle(protected, time.Now())
 	select { // There is no other sender, so the channel has room after this.
 	case <-df.instructions:
 	default:
 	}
-	df.instructions <- instructions{time.Now(), protected, setAside}
+	df.instructions <- instructions{time.Now(), protected, recorded, setAside}
 }
 
 // Run applies the master's instructions until ctx ends. It is separate from the report loop, so
@@ -66,6 +69,7 @@ func (df *Definitions) Run(ctx context.Context) {
 			if df.d.Hypervisor != nil {
 				df.disableAutostarts(ctx, w)
 				df.restoreAutostarts(ctx, w)
+				df.gateRecorded(ctx, w)
 				df.setAside(ctx, w)
 			}
 		}

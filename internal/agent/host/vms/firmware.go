@@ -91,9 +91,12 @@ func (od *Orders) hasReplicatedFirmware(id haven.VMID) (has bool) {
 	if wanted != nil && slices.ContainsFunc(*wanted, func(w haven.VMAssignment) bool { return w.Firmware && w.VM == id }) {
 		return true
 	}
+	if slices.ContainsFunc(od.definitions.recordedVMs(), func(w peer.RecordedVM) bool { return w.Firmware && w.VM == id }) {
+		return true
+	}
 	od.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		vm := s.VMs[id]
-		has = vm != nil && vm.Facts.Needs.FirmwareState && !vm.Unprotected
+		has = vm != nil && vm.Facts.Needs.FirmwareState && (!vm.Unprotected || s.Level >= ledger.RecordedLevel)
 	})
 	return has
 }
@@ -111,6 +114,14 @@ func (od *Orders) replicatedVMs() (vms []firmwaresync.VM) {
 		}
 		if info, ok := inv.Find(w.VM); ok {
 			vms = append(vms, firmwaresync.VM{VMInfo: info, Digest: w.FirmwareDigest, Date: w.DateFirmware, LacksDate: w.FirmwareUndated})
+		}
+	}
+	for _, w := range od.definitions.recordedVMs() {
+		if !w.Firmware {
+			continue
+		}
+		if info, ok := inv.Find(w.VM); ok {
+			vms = append(vms, firmwaresync.VM{VMInfo: info, Digest: w.FirmwareDigest, Date: true, Unprotected: true})
 		}
 	}
 	return vms

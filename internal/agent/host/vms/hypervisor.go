@@ -55,8 +55,17 @@ func (od *Orders) ServeInventory(ctx context.Context, _ haven.HostID, generation
 	return inv, nil
 }
 
-// ServeDefinition reads a VM's definition and describes the VM.
+// ServeDefinition reads the definition of a VM that the master may protect.
 func (od *Orders) ServeDefinition(ctx context.Context, _ haven.HostID, id haven.VMID) (peer.DefinitionAnswer, error) {
+	answer, err := od.readDefinition(ctx, id)
+	if err == nil && answer.Info.Manager == "" {
+		od.definitions.noteCandidate(ctx, id)
+	}
+	return answer, err
+}
+
+// readDefinition reads a VM's definition and describes the VM.
+func (od *Orders) readDefinition(ctx context.Context, id haven.VMID) (peer.DefinitionAnswer, error) {
 	if od.d.Hypervisor == nil {
 		return peer.DefinitionAnswer{}, haven.ErrNotFound
 	}
@@ -79,9 +88,6 @@ func (od *Orders) ServeDefinition(ctx context.Context, _ haven.HostID, id haven.
 	}
 	if facts.Source, err = od.describeSource(ctx, info, xml); err != nil {
 		return peer.DefinitionAnswer{}, fmt.Errorf("read definition of VM %s: %w", id, err)
-	}
-	if info.Manager == "" {
-		od.definitions.noteCandidate(ctx, id)
 	}
 	answer := peer.DefinitionAnswer{Boot: od.d.Boot, Info: info, XML: xml, Facts: facts}
 	if info.State.Present() {

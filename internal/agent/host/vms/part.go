@@ -101,6 +101,7 @@ type Definitions struct {
 
 	takeovers    *takeovers
 	protected    atomic.Pointer[[]haven.VMAssignment] // the master's latest list of VMs protected here
+	recorded     atomic.Pointer[[]peer.RecordedVM]    // the master's latest list of recorded VMs here
 	instructions chan instructions                    // holds the latest instructions only
 
 	replacing chan struct{}            // held while definitions are set aside or received

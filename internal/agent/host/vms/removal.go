@@ -31,11 +31,12 @@ func (df *Definitions) RestoreAutostartsAfterRemoval(ctx context.Context) {
 					continue
 				}
 			}
-			if stays || (!listed && inv.Complete) {
+			if stays || (was.Recorded && !was.Deferred) || (!listed && inv.Complete) {
 				done = append(done, id)
 			}
 		}
 		df.protected.Store(new([]haven.VMAssignment))
+		df.recorded.Store(nil)
 		return t.save(func(all map[haven.VMID]AutostartRecord) {
 			maps.DeleteFunc(all, func(id haven.VMID, _ AutostartRecord) bool { return slices.Contains(done, id) })
 		})

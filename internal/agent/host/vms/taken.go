@@ -26,7 +26,16 @@ type AutostartRecord struct {
 	// Lost is set if the VM is no longer protected, and this host rebooted before it restored the
 	// autostart. The record then serves only the warning, and keeps nothing from starting.
 	Lost bool `json:"lost,omitempty"`
+	// Recorded is set for an unprotected VM that an operator could start elsewhere while this host is off. libvirt
+	// keeps its autostart, and Boot is empty.
+	Recorded bool `json:"recorded,omitempty"`
+	// Deferred is set once the boot gate has kept such a VM from starting, until the agent starts it. Only then
+	// can its Autostart be set.
+	Deferred bool `json:"deferred,omitempty"`
 }
+
+// Protected reports whether Haven starts the VM, so that libvirt must not.
+func (t AutostartRecord) Protected() bool { return !t.Lost && !t.Recorded }
 
 // OwnedInBoot reports whether this host is known to own the VM in the given boot.
 func (t AutostartRecord) OwnedInBoot(boot haven.BootID) bool { return t.Here && t.Boot == boot }
@@ -138,7 +147,15 @@ func (t *takeovers) unprotected(ctx context.Context, w instructions, inv haven.I
 		for _, vm := range w.Protected {
 			delete(t.missingSince, vm.VM)
 		}
+		gated := map[haven.VMID]bool{}
+		for _, vm := range w.recorded {
+			gated[vm.VM] = vm.MayRunElsewhere
+		}
 		for id, was := range t.all {
+			if was.Deferred || (was.Recorded && gated[id]) {
+				delete(t.missingSince, id)
+				continue
+			}
 			_, listed := inv.Find(id)
 			since, missing := t.missingSince[id]
 			switch {

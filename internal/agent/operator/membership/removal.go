@@ -59,7 +59,7 @@ func plan(s *ledger.State, h *ledger.Host, f facts) step {
 		next.action, next.waiting = do, fmt.Sprintf(format, args...)
 		return next
 	}
-	running, stopped := vmsOf(s, h.ID)
+	running, stopped := runningOn(s, h.ID), namesOf(recovery.StoppedOn(s, h.ID))
 	switch {
 	case !h.ConfirmedOff() && (f.report == nil || !s.IsRegisteredAs(h.ID, f.report.Boot, f.report.State)):
 		return then(wait, "its agent does not report; if the host is off for good, run 'haven fence confirm %s'", h.ID)
@@ -68,7 +68,7 @@ func plan(s *ledger.State, h *ledger.Host, f facts) step {
 	case len(stopped) > 0 && !h.Removal.ForgetStoppedVMs && h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceMigrate:
 		return then(moveStopped, "VMs that are shut off are moving to other hosts: %s", plain.JoinAtMost(slices.Sorted(slices.Values(stopped)), 5))
 	case len(stopped) > 0 && !h.Removal.ForgetStoppedVMs:
-		return then(wait, "protected VMs are shut off on it: %s; repeat the command with --drain or --forget", plain.JoinAtMost(slices.Sorted(slices.Values(stopped)), 5))
+		return then(wait, "VMs are shut off on it: %s; repeat the command with --drain or --forget", plain.JoinAtMost(slices.Sorted(slices.Values(stopped)), 5))
 	case s.CheckEmpty(h, h.Removal.ForgetStoppedVMs) != nil:
 		return then(wait, "an incident or a migration of it is still open")
 	case h.ConfirmedOff():
@@ -113,18 +113,39 @@ func whyMayRunCopies(s *ledger.State, host haven.HostID, f facts) string {
 	return ""
 }
 
-// vmsOf returns the names of the ledger's VMs on a host.
-func vmsOf(s *ledger.State, host haven.HostID) (running, stopped []string) {
+// runningOn returns the names of the protected and tracked VMs that run on a host, or wait to leave it.
+func runningOn(s *ledger.State, host haven.HostID) (names []string) {
 	for _, vm := range s.VMs {
-		switch {
-		case vm.Owner != host || (vm.Unprotected && vm.Phase == ledger.PhaseFreed):
-		case vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredStopped:
-			stopped = append(stopped, vm.Name)
-		default:
-			running = append(running, vm.Name)
+		staysOff := vm.IsStopped() || (vm.Unprotected && vm.Phase == ledger.PhaseFreed && !vm.StartRequested)
+		if vm.Owner == host && !staysOff {
+			names = append(names, vm.Name)
 		}
 	}
-	return running, stopped
+	return names
+}
+
+// stoppedOn returns the names of the VMs that an operator must have moved, or give up, to remove a host.
+func (k *Keeper) stoppedOn(s *ledger.State, host haven.HostID) []string {
+	return namesOf(slices.DeleteFunc(recovery.StoppedOn(s, host), func(vm *ledger.VM) bool {
+		return recovery.StaysDefined(s, vm, k.d.Evidence.LastInventoryOf)
+	}))
+}
+
+// keptOffByPriority returns the names of a host's protected VMs that are down, and have the priority off.
+func keptOffByPriority(s *ledger.State, host haven.HostID) (names []string) {
+	for _, vm := range s.VMs {
+		if vm.Owner == host && !vm.Unprotected && s.WaitsForStartRequest(vm) {
+			names = append(names, vm.Name)
+		}
+	}
+	return names
+}
+
+func namesOf(vms []*ledger.VM) (names []string) {
+	for _, vm := range vms {
+		names = append(names, vm.Name)
+	}
+	return names
 }
 
 func (k *Keeper) freshReport(host haven.HostID) *evidence.HostReport {

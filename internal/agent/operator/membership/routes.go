@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/holds"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // Routes returns the routes that remove a host.
@@ -58,9 +59,9 @@ func (k *Keeper) serveRemove(ctx context.Context, c *api.Call) (any, error) {
 	return done, nil
 }
 
-// leftBehindNote returns a note about the VMs that would leave the cluster with a host: unprotected VMs, such
-// as templates, that are shut off there and defined nowhere else. Draining does not move them. It returns
-// "" if the master knows of none.
+// leftBehindNote returns a note about the VMs that would leave the cluster with a host: unprotected VMs that
+// are shut off there and defined nowhere else, and that draining does not move, as they are tied to the host or not
+// recorded. It returns "" if the master knows of none.
 func (k *Keeper) leftBehindNote(id haven.HostID) string {
 	rep := k.d.Evidence.ReportOf(id)
 	if rep == nil {
@@ -69,12 +70,18 @@ func (k *Keeper) leftBehindNote(id haven.HostID) string {
 	var names []string
 	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		hosts := s.HostIDs()
+		drained := map[haven.VMID]bool{}
+		for _, vm := range recovery.StoppedOn(s, id) {
+			drained[vm.ID] = true
+		}
 		for _, vm := range rep.LastListed {
 			hasCopy := func(other haven.HostID) bool {
 				_, listed := k.d.Evidence.LastInventoryOf(other).Find(vm.ID)
 				return listed && other != id
 			}
-			if s.VMs[vm.ID] == nil && vm.Manager == "" && !vm.State.Present() && !slices.ContainsFunc(hosts, hasCopy) {
+			record := s.Recorded[vm.ID]
+			staysInCluster := s.VMs[vm.ID] != nil || drained[vm.ID] || (record != nil && record.Owner != id)
+			if !staysInCluster && vm.Manager == "" && !vm.State.Present() && !slices.ContainsFunc(hosts, hasCopy) {
 				names = append(names, vm.Name)
 			}
 		}
@@ -86,23 +93,23 @@ func (k *Keeper) leftBehindNote(id haven.HostID) string {
 		"To keep them, copy their definitions from /etc/libvirt/qemu there.", id, plain.JoinAtMost(slices.Sorted(slices.Values(names)), 20))
 }
 
-// refuseForVMs returns the error for the removal of a host that has protected VMs. The message includes
-// the note from leftBehind.
+// refuseForVMs returns the error for the removal of a host that has VMs. The message includes
+// the note from leftBehindNote.
 func (k *Keeper) refuseForVMs(id haven.HostID, state string, names []string, advice string) error {
-	return api.Refused("protected VMs %s on %s: %s. %s Nothing was changed",
+	return api.Refused("VMs %s on %s: %s. %s Nothing was changed",
 		state, id, plain.JoinAtMost(slices.Sorted(slices.Values(names)), 5), strings.TrimSpace(advice+" "+k.leftBehindNote(id)))
 }
 
 // remove removes a host that is dead or never started, and begins to remove one that is alive.
 func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *api.Call) (begun bool, err error) {
 	var h ledger.Host
-	var stopped []string
+	var stopped, keptOff []string
 	gone := false
 	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if known := s.Hosts[id]; known != nil {
 			h = *known
 		}
-		_, stopped = vmsOf(s, id)
+		stopped, keptOff = k.stoppedOn(s, id), keptOffByPriority(s, id)
 		gone = joinVersions(s.Settings)[id] != 0
 	})
 	listed := k.d.Hosts.Has(id)
@@ -136,12 +143,16 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	if err := k.d.Commands.CheckConfirmation(ctx, id, q); err != nil {
 		return false, err
 	}
-	if h.ConfirmedOff() && len(stopped) > 0 && !q.Drain && !q.Stopped {
+	if h.ConfirmedOff() && len(keptOff) > 0 {
+		return false, k.refuseForVMs(id, "with the priority off went down", keptOff,
+			"Start each on another host with 'haven vm start', or keep it off with 'haven vm shutdown', and repeat this command.")
+	}
+	if (h.ConfirmedOff() || h.ReleasedBy != "") && len(stopped) > 0 && !q.Drain && !q.Stopped {
 		return false, k.refuseForVMs(id, "are shut off", stopped, "Add --drain to move them, or --forget to drop them with their definitions.")
 	}
 	if q.Drain && !q.Stopped {
 		if err := k.d.Commands.DrainStopped(ctx, id, q.By, q.Reason); err != nil {
-			return false, err
+			return false, withForgetAdvice(err)
 		}
 	}
 	cmd := ledger.RemoveHost{Host: id, Boot: h.Boot, ForgetStoppedVMs: q.Stopped, LeavesSettings: managed, By: q.By, At: c.At}
@@ -149,6 +160,16 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 		return false, k.removeFromSettings(ctx, id, q.By, q.Reason, false, cmd)
 	}
 	return false, k.d.Audit.Commit(ctx, cmd)
+}
+
+// withForgetAdvice adds the next step to the refusal to move a VM off a dead host.
+func withForgetAdvice(err error) error {
+	refusal, ok := errors.AsType[*client.Error](err)
+	if !ok || refusal.Status != http.StatusConflict {
+		return err
+	}
+	return api.Refused("%s. The VMs that could move have moved. To drop the others, save their definitions with "+
+		"'haven vm show VM --xml', and repeat this command with --forget", refusal.Detail)
 }
 
 // beginRemoval records the start of a running host's removal, which RunRemovals then carries out. It refuses a
@@ -160,7 +181,7 @@ func (k *Keeper) beginRemoval(ctx context.Context, id haven.HostID, q client.Act
 	var running, stopped []string
 	var again ledger.Removal
 	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		running, stopped = vmsOf(s, id)
+		running, stopped = runningOn(s, id), k.stoppedOn(s, id)
 		if h := s.Hosts[id]; h != nil && h.Removal != nil {
 			again = *h.Removal
 		}

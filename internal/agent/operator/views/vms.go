@@ -33,7 +33,7 @@ func (vw *Views) VMs() []client.VM {
 			info := vw.observedState(s, vm)
 			v := client.VM{
 				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
-				Priority: s.PolicyOf(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
+				Priority: s.ConfiguredPolicy(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
 				Epoch: vm.Epoch, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Hold: vm.Hold, Incident: vm.Incident,
 				Migration: vw.migrationView(vm), ToMove: vm.MoveRequest != nil,
 			}
@@ -62,7 +62,7 @@ func (vw *Views) VMs() []client.VM {
 			}
 			out = append(out, v)
 		}
-		out = vw.d.Platform.DescribeVMs(s, append(out, vw.unprotectedVMs(s)...))
+		out = vw.d.Platform.DescribeVMs(s, slices.Concat(out, vw.unprotectedVMs(s), vw.unreportedVMs(s)))
 		addDiskFaults(out, vw.FailingVMs(s))
 		addGuests(out, s, vw.guestInput(), &cfg)
 		for i := range out {
@@ -141,9 +141,9 @@ func (vw *Views) Definition(name string) (out client.VMDefinition, err error) {
 	if err != nil && !errors.Is(err, haven.ErrNotFound) {
 		return out, err
 	}
-	err = api.Refused("Haven records only the definitions of protected VMs, and has none of %q", name)
+	err = api.Refused("Haven has no definition of %q. It records those of persistent VMs that no cloud manager owns, once all hosts are upgraded", name)
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if vm := s.VMs[v.VM]; vm != nil {
+		if vm := s.RecordOf(v.VM); vm != nil {
 			var xml []byte
 			if xml, err = vm.Definition.Unpack(); err == nil {
 				xml, err = libvirt.Export(xml)
@@ -243,6 +243,9 @@ func (vw *Views) unprotectedVMs(s *ledger.State) []client.VM {
 			if s.VMs[info.ID] != nil || (busy && info.Manager != "") {
 				continue
 			}
+			if s.Recorded[info.ID] != nil && s.Hosts[host].ConfirmedOff() { // The ledger knows better.
+				continue
+			}
 			v := client.VM{
 				VM: info.ID, Name: info.Name, Manager: info.Manager, Owner: host, State: info.State, Reason: info.Reason,
 				MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs,
@@ -260,14 +263,48 @@ func (vw *Views) unprotectedVMs(s *ledger.State) []client.VM {
 	return out
 }
 
-// trackedVMView returns the view of an unprotected VM that is in the ledger only in order to be moved. The
-// view includes its migration.
+// unreportedVMs returns the recorded VMs that their hosts do not report.
+func (vw *Views) unreportedVMs(s *ledger.State) (out []client.VM) {
+	for _, id := range s.RecordedIDs() {
+		vm := s.Recorded[id]
+		rep := vw.d.Evidence.ReportOf(vm.Owner)
+		if rep != nil && !s.Hosts[vm.Owner].ConfirmedOff() && !hasLostDefinition(s, vm, rep.LastInventory) {
+			continue // The report has the VM, unless its user has just undefined it.
+		}
+		v := vw.trackedVMView(s, vm)
+		v.Obstacles = vm.Obstacles()
+		if rep != nil && v.Reason != client.ReasonHostOff {
+			v.State, v.Reason = haven.VMShutOff, client.ReasonDefinitionLost
+		}
+		out = append(out, v)
+	}
+	return out
+}
+
+// hasLostDefinition reports whether a recorded VM is missing from its host's inventory, and no user has undefined it.
+func hasLostDefinition(s *ledger.State, vm *ledger.VM, inv haven.Inventory) bool {
+	if !s.OwnerLost(vm) || !inv.Complete {
+		return false
+	}
+	_, listed := inv.Find(vm.ID)
+	return !listed
+}
+
+// trackedVMView returns the view of an unprotected VM from its record in the ledger. The view includes its migration,
+// or the start that an operator has requested.
 func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
 	info := vw.ReportedState(vm)
 	v := client.VM{
 		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
 		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(vm), ToMove: vm.MoveRequest != nil,
 		Verification: verificationView(vm),
+	}
+	if h := s.Hosts[vm.Owner]; h != nil && h.ConfirmedOff() && !vm.InAnyMigration() {
+		v.State, v.Reason = haven.VMShutOff, client.ReasonHostOff
+	}
+	if vm.StartRequested {
+		v.Desired, v.Phase = string(vm.Desired), string(vm.Phase)
+		v.Epoch = vm.Epoch
 	}
 	v.NotProtected, v.Why = vw.whyUnprotected(s, haven.VMInfo{
 		ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy,

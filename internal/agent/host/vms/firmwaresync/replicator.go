@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -27,6 +26,8 @@ const (
 	// effect only when a later answer to a report has the new digest, which never happens if the ledger is full.
 	resendAfter = 30 * time.Second
 	callTimeout = 3 * time.Second
+	// idleInterval replaces Interval for an unprotected VM that stays shut off.
+	idleInterval = time.Minute
 )
 
 // Store reads firmware state on this host; see firmware.Store.
@@ -42,6 +43,8 @@ type VM struct {
 	Digest string
 	// Date and LacksDate are as DateFirmware and FirmwareUndated in haven.VMAssignment.
 	Date, LacksDate bool
+	// Unprotected is set for a recorded VM. A host may have hundreds that are shut off, so those are looked at rarely.
+	Unprotected bool
 }
 
 // hasCopy reports whether the ledger needs no update for the state with this digest.
@@ -66,6 +69,7 @@ type vmState struct {
 	location firmware.Location
 	located  string // the definition and state for which location holds
 	hasRun   bool
+	lookedAt time.Time
 
 	// digest is that of the state that the files had at stamp, with the key keyID.
 	stamp         firmware.Stamp
@@ -83,9 +87,11 @@ func (r *Replicator) Round(ctx context.Context, now time.Time, vms []VM, keys fi
 	if r.vms == nil {
 		r.vms = map[haven.VMID]*vmState{}
 	}
-	maps.DeleteFunc(r.vms, func(id haven.VMID, _ *vmState) bool {
-		return !slices.ContainsFunc(vms, func(vm VM) bool { return vm.ID == id })
-	})
+	listed := make(map[haven.VMID]bool, len(vms))
+	for _, vm := range vms {
+		listed[vm.ID] = true
+	}
+	maps.DeleteFunc(r.vms, func(id haven.VMID, _ *vmState) bool { return !listed[id] })
 	for _, vm := range vms {
 		if r.vms[vm.ID] == nil {
 			r.vms[vm.ID] = &vmState{}
@@ -102,6 +108,10 @@ func (r *Replicator) replicate(ctx context.Context, now time.Time, vm VM, t *vmS
 	if t.hasRun = t.hasRun || vm.State == haven.VMRunning; !t.hasRun && vm.StateClass() == haven.ClassMoving {
 		return true
 	}
+	if t.isIdle(vm) && now.Sub(t.lookedAt) < idleInterval {
+		return true
+	}
+	t.lookedAt = now
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	u, err := r.update(ctx, now, vm, t, keys)
@@ -113,7 +123,9 @@ func (r *Replicator) replicate(ctx context.Context, now time.Time, vm VM, t *vmS
 	if u == nil || t.justSent(now, u.Replaces, u.Digest+u.Problem) {
 		return true
 	}
-	if u.Problem != "" {
+	if u.Problem != "" && vm.Unprotected {
+		r.Log.Warn("cannot replicate the UEFI variables or TPM state of an unprotected VM", "vm", vm.Name, "error", u.Problem)
+	} else if u.Problem != "" {
 		r.Log.Error("cannot replicate the UEFI variables or TPM state of a VM: it will not fail over", "vm", vm.Name, "error", u.Problem)
 	}
 	sending, done := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
@@ -126,13 +138,21 @@ func (r *Replicator) replicate(ctx context.Context, now time.Time, vm VM, t *vmS
 	return true
 }
 
+// isIdle reports whether an unprotected VM has been shut off since the last look, which left nothing to send.
+func (t *vmState) isIdle(vm VM) bool {
+	settled := t.digest == "" || vm.hasCopy(t.digest)
+	return vm.Unprotected && !vm.State.Present() && t.located == locationKey(vm) && settled
+}
+
+func locationKey(vm VM) string { return vm.DefinitionSHA + string(vm.State) }
+
 func (t *vmState) justSent(now time.Time, replaces, content string) bool {
 	return t.sent == replaces+">"+content && now.Sub(t.sentAt) < resendAfter
 }
 
 // update returns what the master should be sent, or nil if the ledger has the present state.
 func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *vmState, keys firmware.Keys) (*peer.FirmwareUpdate, error) {
-	if key := vm.DefinitionSHA + string(vm.State); key != t.located {
+	if key := locationKey(vm); key != t.located {
 		location, err := r.Locate(ctx, vm.ID)
 		if err != nil {
 			return nil, err

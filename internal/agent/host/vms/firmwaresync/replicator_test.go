@@ -134,3 +134,15 @@ func TestCopyFromBeforeTheUpgradeIsDatedOnce(t *testing.T) {
 	f.vm.LacksDate = false
 	f.expect("afterwards", 60, 0)
 }
+
+func TestUnprotectedVMThatIsOffIsLookedAtRarely(t *testing.T) {
+	f := newFixture(t)
+	f.vm.Unprotected = true
+	f.expect("at first", 1, 1)
+	f.write("last secret")
+	f.vm.State = haven.VMShutOff
+	f.expect("at its stop", 1, 1)
+	f.write("replaced secret")
+	f.expect("while it is off", 50, 0)
+	f.expect("after a minute", 10, 1)
+}
