@@ -77,7 +77,7 @@ type VMInfo struct {
 	// Panicked is set if a VM has crashed because its guest reported a panic. It is not set if that is unknown.
 	Panicked bool `json:"panicked,omitempty"`
 	// FullDisk is the image that had no space left, if the VM is paused for that reason. It is empty if the
-	// cause of a pause is another one, or unknown.
+	// cause of a pause is another one, or unknown. If only the cause is known, it lists the candidates, as "a or b".
 	FullDisk string `json:"full_disk,omitempty"`
 	// MACs are the addresses of its network interfaces, in lower case and separated by spaces.
 	// A slice would make VMInfo incomparable.

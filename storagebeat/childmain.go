@@ -116,7 +116,7 @@ func (c *childServer) serve(req request) response {
 	case req.Op == opIdentify:
 		resp.FileID, err = fileid.Of(req.Path)
 	case req.Op == opReach:
-		err = blockio.ProbeStorage(req.Path, req.Write)
+		resp.Space, err = blockio.ProbeStorage(req.Path, req.Write)
 	case req.Op == opImages:
 		resp.Images, err = imagechain.Read(req.Path, req.Format)
 	case req.Op == opUsage:

@@ -77,6 +77,7 @@ type response struct {
 	FileID     string          `json:"file_id,omitempty"`
 	Images     ImageChain      `json:"images,omitzero"`
 	Usage      ImageUsage      `json:"usage,omitzero"`
+	Space      Space           `json:"space,omitzero"`
 
 	records []byte
 }

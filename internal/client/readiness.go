@@ -189,6 +189,7 @@ const (
 	CauseNoCapacity      Cause = "no-capacity"
 	CauseAutostartLost   Cause = "autostart-lost"
 	CauseOvercommitted   Cause = "memory-overcommitted"
+	CauseVMStorageLow    Cause = "vm-storage-low"
 	CauseSmallReserve    Cause = "memory-reserve-too-small"
 	CauseStartCondition  Cause = "start-condition-fails"
 	CauseNoSuitableHost  Cause = "no-suitable-host"

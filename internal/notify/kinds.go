@@ -208,6 +208,8 @@ func vmKinds() []Kind {
 		},
 		{"vm-disk-errors", ClassVM, Critical, true, "Disk requests of VMs on {host} are failing", seeStatus},
 		{"vm-disk-errors-over", ClassVM, Info, false, "The disk errors of VMs on {host} have ended", "Check the file systems of those guests."},
+		{"vm-storage-low", ClassVM, Warning, true, "The storage of VMs is nearly full", "Free space there or enlarge it."},
+		{"vm-storage-low-over", ClassVM, Info, false, "The storage of VMs has enough space again", ""},
 		{
 			KindImageTaken, ClassVM, Critical, false, "An image was taken from {subject}",
 			"Check the guest's log for I/O errors. If it has any, reboot it and check its file systems.",

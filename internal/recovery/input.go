@@ -146,6 +146,8 @@ type HostView struct {
 	UnmetNeeds map[haven.Need]haven.NeedCheck
 	// StorageFaults holds the disks whose storage is not known to work there. It is never modified.
 	StorageFaults StorageFaults
+	// SpaceShortages holds the disks whose file system is nearly full there. It is never modified.
+	SpaceShortages SpaceShortages
 
 	// These are from the master's countdowns, and are valid with or without Connected. They are zero until the detector
 	// has run in this term. WatchdogStandby, Lease.WhyNot and Lease.Unfiltered also use the last report.

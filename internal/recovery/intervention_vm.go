@@ -132,10 +132,12 @@ func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Interventi
 		return al.strandedIntervention(s, vm), !al.in.Hosts[vm.Owner].Connected
 	case haven.HoldIOError:
 		iv.Why = "It is paused after a disk I/O error."
-		if info, _ := al.in.Hosts[vm.Owner].LastInventory().Find(vm.ID); info.FullDisk != "" {
+		info, _ := al.in.Hosts[vm.Owner].LastInventory().Find(vm.ID)
+		needsSpace := info.FullDisk != "" || al.in.Hosts[vm.Owner].SpaceShortages.leaveNoRoomFor(vm, info)
+		if info.FullDisk != "" {
 			iv.Why, iv.Advice = fmt.Sprintf("It is paused because the storage of %s is full.", info.FullDisk), plain.StateAdvice(info, vm.Owner)
 		}
-		return iv, untreated
+		return iv, untreated || needsSpace
 	case haven.HoldGuestHung:
 		iv.Advice = plain.HoldAdvice(haven.HoldGuestHung, vm.Owner, vm.Name)
 		iv.Why = "Its guest hangs."

@@ -51,6 +51,7 @@ type Machine struct {
 	alerts        *alerter
 	networkAlerts *networkAlerter
 	diskAlerts    *diskAlerter
+	spaceAlerts   *spaceAlerter
 	guestAlerts   *guestAlerter
 }
 
@@ -60,6 +61,7 @@ func New(cfg Config) *Machine {
 	m := &Machine{stepContext: sc, inventories: newInventoryCache(sc), fencing: newFencer(sc), alerts: newAlerter(sc)}
 	m.networkAlerts = &networkAlerter{stepContext: sc, open: map[haven.HostID]*networkAlert{}}
 	m.diskAlerts = &diskAlerter{stepContext: sc, open: map[haven.HostID]*diskAlert{}}
+	m.spaceAlerts = &spaceAlerter{stepContext: sc, open: map[string]spaceAlert{}}
 	m.guestAlerts = newGuestAlerter(sc)
 	m.verifier = &guestVerifier{stepContext: sc, guests: map[haven.VMID]*guestProgress{}}
 	m.cuts = newCutter(sc, m.fencing, m.inventories)
@@ -136,6 +138,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.alerts.watchFirmware(s)
 	m.networkAlerts.step(s)
 	m.diskAlerts.step(s)
+	m.spaceAlerts.step(s)
 	m.guestAlerts.step(s)
 	m.verifier.step(s)
 	m.prune(s)

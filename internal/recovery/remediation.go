@@ -18,6 +18,7 @@ type remediator struct {
 	placement *placer
 
 	attempts map[haven.VMID]remediationAttempts // of the remediations in progress
+	pauses   map[haven.VMID]ioPause
 }
 
 func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *remediator {
@@ -26,6 +27,7 @@ func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *re
 		locations:   locations,
 		placement:   placement,
 		attempts:    map[haven.VMID]remediationAttempts{},
+		pauses:      map[haven.VMID]ioPause{},
 	}
 }
 
@@ -106,7 +108,7 @@ func (rm *remediator) failedDisk(vm *ledger.VM) string {
 }
 
 // step holds a VM that is not working, and remediates it if its policy asks for that. Without a
-// policy it is only held (P4).
+// policy it is only held (P4), unless it is paused for lack of space.
 func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	hold := rm.diagnose(s, vm, info)
 	r, remediating := vm.CurrentRemediation()
@@ -118,6 +120,10 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 		return
 	}
 	do := remediationFor(s, vm, hold.Reason)
+	pause := rm.observePause(vm, info)
+	if pause.forSpace {
+		do = ledger.RemediationResume
+	}
 	if hold.Reason == "" && vm.MayRunUnseen() && !s.CanProtectAgain(vm) {
 		hold = haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("it runs, and is not protected: host %[1]s, where a restored copy of the ledger has it, may start it at its next boot; it is protected when %[1]s has joined, or after 'haven host remove %[1]s'", vm.GaveUp.Host)}
 	}
@@ -125,13 +131,13 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 		rm.holdVM(vm, hold)
 		return
 	}
-	n, last := rm.recentRemediations(vm, hold.Reason)
+	n, last := rm.recentRemediations(vm, hold.Reason, do)
 	if do != ledger.RemediationResume && n >= remediationsPerHour {
 		rm.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("%s again, after %s within an hour", plain.HoldTitle(hold.Reason), plain.Count(n, "remediation"))})
 		return
 	}
 	rm.holdVM(vm, hold)
-	if left := rm.delay(vm, do, n, last); left > 0 {
+	if left := max(rm.delay(vm, do, n, last), pause.wait(rm.now, do, n, last)); left > 0 {
 		rm.wake(left)
 		return
 	}
@@ -149,8 +155,12 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	rm.propose(ledger.BeginRemediation{VM: vm.ID, Boot: vm.OwnerBoot, Remediation: ledger.Remediation{
 		N: vm.LastRemediation().N + 1, Epoch: vm.Epoch, Host: vm.Owner, Action: do, HoldReason: hold.Reason, Term: rm.in.Term, BegunAt: rm.now,
 	}})
-	rm.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.LastRemediation().N + 1), Text: plain.RemediationBegun(vm.Name, string(do), hold.Reason)})
+	delete(rm.pauses, vm.ID)
 	rm.wake(time.Millisecond)
+	if pause.forSpace && !pause.wasFull && n > 0 {
+		return // Nothing shows that there is space now, so another attempt is no news.
+	}
+	rm.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.LastRemediation().N + 1), Text: plain.RemediationBegun(vm.Name, string(do), hold.Reason)})
 }
 
 // wouldStartElsewhere reports whether a VM that cannot restart in place would find another host
@@ -186,10 +196,11 @@ func remediationFor(s *ledger.State, vm *ledger.VM, reason string) ledger.Remedi
 }
 
 // recentRemediations counts the remediations for one hold reason in the last hour, by the masters' timestamps, and
-// returns when the last one ended.
-func (rm *remediator) recentRemediations(vm *ledger.VM, reason string) (n int, last time.Time) {
+// returns when the last one ended. Resumes count apart from resets and stops.
+func (rm *remediator) recentRemediations(vm *ledger.VM, reason string, do ledger.RemediationAction) (n int, last time.Time) {
 	for _, r := range vm.Remediations {
-		if r.HoldReason == reason && rm.now.Sub(r.BegunAt) < time.Hour {
+		sameKind := (r.Action == ledger.RemediationResume) == (do == ledger.RemediationResume)
+		if sameKind && r.HoldReason == reason && rm.now.Sub(r.BegunAt) < time.Hour {
 			n, last = n+1, r.EndedAt
 		}
 	}
@@ -304,4 +315,7 @@ func (rm *remediator) remediationDone(s *ledger.State, act Remediate, d Done) {
 	}
 }
 
-func (rm *remediator) pruneRemediation(id haven.VMID) { delete(rm.attempts, id) }
+func (rm *remediator) pruneRemediation(id haven.VMID) {
+	delete(rm.attempts, id)
+	delete(rm.pauses, id)
+}

@@ -354,6 +354,32 @@ var scriptCommands = map[string]scriptCommand{
 	"crashes": vmCommand(func(w *world, h *host, id haven.VMID, _ []string) { w.set(h, id, haven.VMCrashed, "crashed") }),
 	// state VM HOST STATE [REASON] sets the state that libvirt reports.
 	"state": vmCommand(func(w *world, h *host, id haven.VMID, f []string) { w.set(h, id, haven.VMState(f[3]), f[4]) }),
+	// image VM gives a VM an image in /srv. It must come before the VM.
+	"image": clusterCommand(func(w *world, f []string) error {
+		if w.needs == nil {
+			w.needs = map[haven.VMID]haven.VMNeeds{}
+		}
+		w.needs[vmID(f[1])] = haven.VMNeeds{Listed: true, Writes: []haven.WritableDisk{{Name: "/srv/" + f[1], ID: f[1]}}}
+		return nil
+	}),
+	// srv-used PERCENT sets how full the hosts measure /srv.
+	"srv-used": clusterCommand(func(w *world, f []string) error {
+		percent, err := strconv.Atoi(f[1])
+		w.shortages = SpaceShortages{}
+		for _, name := range w.names {
+			if percent > 90 {
+				w.shortages["/srv/"+name] = SpaceShortage{Mount: "/srv", PercentUsed: percent, Full: percent == 100}
+			}
+		}
+		return err
+	}),
+	// no-space VM HOST: the VM is paused, and its host knows that its image could not grow.
+	"no-space": vmCommand(func(w *world, h *host, id haven.VMID, f []string) {
+		w.set(h, id, haven.VMPaused, "io-error")
+		info := h.vms[id]
+		info.FullDisk = "/srv/" + f[1]
+		h.vms[id] = info
+	}),
 	// guest-hangs VM HOST: the guest hangs while the VM runs.
 	"guest-hangs": vmCommand(func(_ *world, h *host, id haven.VMID, _ []string) { h.hungGuests[id] = true }),
 	// runs VM HOST: the VM runs there, against the rules or after a migration.

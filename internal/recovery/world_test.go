@@ -22,6 +22,8 @@ import (
 // world is what the Machine works on: a real ledger, and minimal models of hosts with agents, VMs and a BMC. Time passes
 // only when nothing is left to do.
 type world struct {
+	shortages SpaceShortages // of the storage that all hosts share
+
 	missingDisks []string // on every host
 	copyError    error    // of every CopyDefinition
 
@@ -449,6 +451,7 @@ func (w *world) view(h *host) (v HostView) {
 	}
 	v.RawInventory, v.RefusalReason, v.Quarantine = w.inventory(h), h.refuses, h.quarantine
 	v.StoppedByHaven, v.HungStore = slices.Sorted(maps.Keys(h.released)), h.hungStore
+	v.SpaceShortages = w.shortages
 	v.HungGuests = slices.Sorted(maps.Keys(h.hungGuests))
 	v.Guests = w.guestReports(h)
 	defer func() {
@@ -582,6 +585,7 @@ func (w *world) addVM(name string, h *host, mib uint64) haven.VMID {
 func (w *world) set(h *host, id haven.VMID, state haven.VMState, reason string) {
 	info := h.vms[id]
 	info.State, info.Reason = state, reason
+	info.FullDisk = ""
 	h.vms[id] = info
 	if state == haven.VMRunning {
 		delete(h.released, id) // it was started since

@@ -21,12 +21,12 @@ const (
 type diskErrorLog struct {
 	mu  sync.Mutex
 	vms map[lv.UUID]*vmErrors
-	// full has the VMs whose latest pause for an I/O error was for lack of space. libvirt could also be asked for
-	// the cause, but QEMU then reads the size of every image, and hangs if that storage does.
+	// full has the cause of each VM's latest pause for an I/O error. libvirt could also be asked for the
+	// cause, but QEMU then reads the size of every image, and hangs if that storage does.
 	full map[lv.UUID]fullDisk
 }
 
-// fullDisk is an image that had no space left in one run of a VM.
+// fullDisk is an image that had no space left in one run of a VM. The image is empty after any other error.
 type fullDisk struct {
 	domainID int
 	image    string
@@ -40,7 +40,10 @@ func (dl *diskErrorLog) notePause(uuid lv.UUID, disk fullDisk, noSpace bool) {
 	if dl.full == nil {
 		dl.full = map[lv.UUID]fullDisk{}
 	}
-	if noSpace && len(dl.full) < maxErrorVMs {
+	if !noSpace {
+		disk.image = ""
+	}
+	if len(dl.full) < maxErrorVMs {
 		dl.full[uuid] = disk
 	}
 }
@@ -51,14 +54,15 @@ func (dl *diskErrorLog) forgetPauses() {
 	clear(dl.full)
 }
 
-// fullDiskOf returns the image whose lack of space last paused a domain in its present run, or "".
-func (dl *diskErrorLog) fullDiskOf(d lv.Domain) string {
+// fullDiskOf returns the image whose lack of space last paused a domain in its present run, or "". If the
+// event was missed, it returns presumed.
+func (dl *diskErrorLog) fullDiskOf(d lv.Domain, presumed string) string {
 	dl.mu.Lock()
 	defer dl.mu.Unlock()
 	if disk := dl.full[d.UUID]; disk.domainID == int(d.ID) {
 		return disk.image
 	}
-	return ""
+	return presumed
 }
 
 // vmErrors has the events of one VM since its last start or reset.

@@ -55,6 +55,33 @@ func TestInventoryNamesAFullDiskOnlyForThatPause(t *testing.T) {
 	}
 }
 
+// The agent has restarted, and missed the event.
+func TestDefinitionShowsThatAPauseIsForLackOfSpace(t *testing.T) {
+	disk := func(name, driver string) string {
+		return fmt.Sprintf(`<disk type='file' device='disk'><driver name='qemu' %s/><source file='/srv/%s'/><target dev='vd%[2]s'/></disk>`, driver, name)
+	}
+	for _, tt := range []struct{ disks, want string }{
+		{disk("a", ""), "/srv/a"},
+		{disk("a", "") + disk("b", "error_policy='enospace'") + disk("c", "error_policy='report'"), "/srv/a or /srv/b"},
+		{disk("a", "") + disk("b", "error_policy='stop'"), ""},
+		{disk("a", "rerror_policy='stop'"), ""},
+	} {
+		d := libvirttest.Running(1)
+		d.State, d.Reason = int32(lv.DomainPaused), int32(lv.DomainPausedIoerror)
+		d.XML = string(libvirttest.DomainXML("", tt.disks))
+		c := newClient(t, libvirttest.NewFake(t, d))
+		expect := func(want string) {
+			t.Helper()
+			if inv, err := c.Inventory(t.Context()); err != nil || inv.VMs[0].FullDisk != want {
+				t.Errorf("%s: want %q, got %+v, %v", tt.disks, want, inv.VMs, err)
+			}
+		}
+		expect(tt.want)
+		c.handleEvent(procIOErrorEv, ioErrorEventFor(d, "a", lv.DomainEventIoErrorPause, "eio"))
+		expect("")
+	}
+}
+
 func TestFloodOfIOErrorsIsOnlyCounted(t *testing.T) {
 	const flood = 20_000
 	c := newClient(t, libvirttest.NewFake(t))

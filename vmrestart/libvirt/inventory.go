@@ -33,6 +33,8 @@ type cachedDefinition struct {
 	vcpus     int
 	macs      string
 	hasPolicy bool // it has a haven element
+	// presumedFull is the result of imagesIfOnlyFullPauses.
+	presumedFull string
 	// disks, copying, source and persistent are as in haven.VMInfo.
 	disks      haven.DiskSum
 	copying    bool
@@ -150,11 +152,11 @@ func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, er
 		if d.ID != -1 && vm.State.Present() && vm.State != haven.VMUnknown {
 			c.describeJob(jobCtx, d, file, &vm)
 		}
-		if vm.StateClass() == haven.ClassIOError {
-			vm.FullDisk = c.diskErrors.fullDiskOf(d)
-		}
 		if err := c.describeDefinition(l, d, file, &vm); err != nil {
 			return nil, err
+		}
+		if vm.StateClass() == haven.ClassIOError {
+			vm.FullDisk = c.diskErrors.fullDiskOf(d, c.presumedFullDisk(d))
 		}
 		vms = append(vms, vm)
 	}
@@ -285,6 +287,7 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 			if drives, err := Drives(source.XML); err == nil {
 				def.disks = DiskSum(drives)
 			}
+			def.presumedFull = imagesIfOnlyFullPauses(source.XML)
 		}
 		def.source, def.persistent = source.SHA, vm.Persistent
 		def.copying = len(source.Mirrors) > 0

@@ -29,6 +29,8 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 			b.note(Warn, p.Hosts, p.Detail, "Planned work sends that host no VMs of that network.", p.Fix+".")
 		case p.Cause == client.CauseNetworkLocal:
 			b.note(Warn, p.Hosts, p.Detail, "Each host has its own network of that name.", p.Fix+".")
+		case p.Cause == client.CauseVMStorageLow:
+			b.note(Warn, p.Hosts, p.Detail, "A VM is paused when its image cannot grow.", p.Fix+".")
 		case p.Cause == client.CauseSmallReserve:
 			b.note(Warn, p.Hosts, p.Detail, "The kernel would then swap, or kill VMs or those programs.", p.Fix+".")
 		case p.Cause == client.CauseStartCondition:

@@ -35,7 +35,7 @@ func TestLabFileSystemAndDevice(t *testing.T) {
 	})
 	probe := func(s *System, path string, write bool, want error) {
 		t.Helper()
-		if err := s.Probe(t.Context(), Disk{path, write}); !errors.Is(err, want) {
+		if _, err := s.Probe(t.Context(), Disk{path, write}); !errors.Is(err, want) {
 			t.Errorf("probe %s: %v, want %v", path, err, want)
 		}
 	}
@@ -63,7 +63,7 @@ func TestLabFileSystemAndDevice(t *testing.T) {
 
 	must.NoError(t, os.Truncate(image, 0))
 	command(t, "losetup", "--set-capacity", device)
-	if err := s.Probe(t.Context(), Disk{disk, true}); err == nil || !strings.Contains(err.Error(), syscall.EIO.Error()) {
+	if _, err := s.Probe(t.Context(), Disk{disk, true}); err == nil || !strings.Contains(err.Error(), syscall.EIO.Error()) {
 		t.Errorf("with a failed device: %v", err)
 	}
 	must.NoError(t, syscall.Unmount(dir, 0))

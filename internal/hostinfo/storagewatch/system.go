@@ -67,10 +67,11 @@ func locate(mounts fileid.Mounts, disks []Disk) []Location {
 }
 
 // Probe tests a disk's storage with one child process, however long that hangs.
-func (s *System) Probe(ctx context.Context, disk Disk) error {
-	return s.children.use(func(child *storagebeat.Child) error {
+func (s *System) Probe(ctx context.Context, disk Disk) (Space, error) {
+	var space Space
+	err := s.children.use(func(child *storagebeat.Child) (err error) {
 		for {
-			err := child.ReachStorage(ctx, disk.Path, disk.Write)
+			space, err = child.ReachStorage(ctx, disk.Path, disk.Write)
 			if !errors.Is(err, storagebeat.ErrTimeout) && !errors.Is(err, storagebeat.ErrStuck) {
 				return err
 			}
@@ -79,6 +80,7 @@ func (s *System) Probe(ctx context.Context, disk Disk) error {
 			}
 		}
 	})
+	return space, err
 }
 
 // Close ends the child processes. No probe may be running.

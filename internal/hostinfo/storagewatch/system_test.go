@@ -30,12 +30,16 @@ func TestProbeModifiesNothing(t *testing.T) {
 	must.NoError(t, os.WriteFile(dir+"/disk", []byte("data"), 0o600))
 	for _, name := range []string{dir, dir + "/disk"} {
 		before, err := os.Stat(name)
-		must.NoError(t, err, s.Probe(t.Context(), Disk{dir + "/disk", true}))
+		must.NoError(t, err)
+		space, err := s.Probe(t.Context(), Disk{dir + "/disk", true})
+		if err != nil || space.Free == 0 || space.Free > space.Total {
+			t.Fatalf("Probe() = %+v, %v", space, err)
+		}
 		if after, err := os.Stat(name); err != nil || !after.ModTime().Equal(before.ModTime()) {
 			t.Errorf("%s was modified (%v)", name, err)
 		}
 	}
-	if err := s.Probe(t.Context(), Disk{dir + "/gone", true}); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := s.Probe(t.Context(), Disk{dir + "/gone", true}); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a missing disk: %v", err)
 	}
 }

@@ -1,4 +1,5 @@
-// Package storagewatch tests whether this host can use the storage that holds the disks of VMs.
+// Package storagewatch tests whether this host can use the storage that holds the disks of VMs, and
+// whether that is nearly full.
 // It probes each mount or block device once, however many disks it holds and however many callers ask.
 package storagewatch
 
@@ -68,7 +69,9 @@ type Result struct {
 	Error string `json:"error,omitempty"` // if it is Failing
 	// Stale is set if it is Failing because the server no longer accepts the mount's file handles.
 	Stale bool `json:"stale,omitempty"`
-	// Disks are the indexes of its disks in the argument of Check. They are omitted if it is OK.
+	// Shortage is set if it was nearly full in the last probe that succeeded.
+	Shortage Shortage `json:"shortage,omitzero"`
+	// Disks are the indexes of its disks in the argument of Check. They are omitted if it is OK and has no shortage.
 	Disks []int `json:"disks,omitempty"`
 }
 
@@ -82,9 +85,9 @@ type Location struct {
 type Host interface {
 	// Locate returns one location for each disk.
 	Locate(ctx context.Context, disks []Disk) ([]Location, error)
-	// Probe tests a disk's storage, and waits for as long as that hangs. Its error matches
+	// Probe tests and measures a disk's storage, and waits for as long as that hangs. Its error matches
 	// fs.ErrNotExist, syscall.EROFS or syscall.ESTALE where these are the cause.
-	Probe(ctx context.Context, disk Disk) error
+	Probe(ctx context.Context, disk Disk) (Space, error)
 }
 
 // Watcher runs the probes. It is safe for concurrent use.
@@ -108,6 +111,8 @@ type probe struct {
 	err  error
 	took time.Duration
 	slow int // how many probes in a row exceeded the timeout
+	// shortage is that of the last probe that succeeded.
+	shortage Shortage
 }
 
 // New returns a Watcher. Timeout returns how long the checks before a start wait for one disk.
@@ -151,9 +156,12 @@ func (w *Watcher) Check(ctx context.Context, disks []Disk) ([]Result, error) {
 	defer w.mu.Unlock()
 	for i, p := range probes {
 		r := &results[i]
-		switch r.State = p.state(time.Now()); r.State {
+		r.State, r.Shortage = p.state(time.Now()), p.shortage
+		switch r.State {
 		case OK:
-			r.Disks = nil
+			if !r.Shortage.Exists() {
+				r.Disks = nil
+			}
 		case Failing:
 			r.Error, r.Stale = p.err.Error(), errors.Is(p.err, syscall.ESTALE)
 		default:
@@ -215,6 +223,7 @@ func (w *Watcher) start(results []Result, samples [][]Disk) (probes []*probe, _ 
 			p := &probe{done: make(chan struct{})}
 			if last != nil {
 				p.err, p.took, p.slow = last.err, last.took, last.slow
+				p.shortage = last.shortage
 			}
 			w.probes[r.Storage] = p
 			w.running.Go(func() { w.run(p, r.Storage, samples[i]) })
@@ -239,15 +248,20 @@ func (w *Watcher) run(p *probe, storage Storage, samples []Disk) {
 	w.mu.Lock()
 	p.begun = time.Now()
 	w.mu.Unlock()
+	var space Space
 	var err error
 	for _, disk := range samples {
-		if err = w.host.Probe(w.ctx, disk); !errors.Is(err, fs.ErrNotExist) {
+		space, err = w.host.Probe(w.ctx, disk)
+		if !errors.Is(err, fs.ErrNotExist) {
 			break
 		}
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p.err, p.ended, p.took = err, time.Now(), time.Since(p.begun)
+	if err == nil {
+		p.shortage = p.shortage.after(space, p.ended)
+	}
 	if p.slow++; p.took < min(w.timeout(), StartTimeout) {
 		p.slow = 0
 	}

@@ -16,7 +16,7 @@ import (
 // probeFunc is a Host on which each directory is a mount.
 type probeFunc func(context.Context, Disk) error
 
-func (f probeFunc) Probe(ctx context.Context, d Disk) error { return f(ctx, d) }
+func (f probeFunc) Probe(ctx context.Context, d Disk) (Space, error) { return Space{}, f(ctx, d) }
 
 func (probeFunc) Locate(_ context.Context, disks []Disk) (places []Location, _ error) {
 	for _, d := range disks {

@@ -21,7 +21,7 @@ func ForState(vm haven.VMInfo) Advice {
 		return forStuck(vm.Reason)
 	case haven.ClassIOError:
 		if vm.FullDisk != "" {
-			return Advice{"Free space on that storage or enlarge it, then run on {host}", resumeVM}
+			return Advice{"Free space on that storage or enlarge it. Haven then resumes a protected VM. To resume it yourself, run on {host}", resumeVM}
 		}
 		return table[haven.HoldIOError].Advice
 	case haven.ClassHung:

@@ -47,6 +47,8 @@ type Facts struct {
 	Planned bool
 	// Networks is the state of the networks that the VMs use.
 	Networks Networks
+	// LowStorages are the mounts of the VMs that are nearly full.
+	LowStorages []recovery.LowStorage
 }
 
 // Host is what the master knows about one host.

@@ -90,7 +90,7 @@ func Assess(f Facts) client.Readiness {
 	}
 	var r client.Readiness
 	shared := clusterFindings(f)
-	all := slices.Concat(shared, storeFindings(f), mirrorFindings(f), healthFindings(f), networkFindings(f), cephFindings(f))
+	all := slices.Concat(shared, storeFindings(f), mirrorFindings(f), healthFindings(f), networkFindings(f), cephFindings(f), spaceFindings(f))
 	shared = slices.CompactFunc(shared, func(a, b finding) bool { return a.cause == b.cause && a.level == b.level })
 	var effects []finding // findings about the failing host itself, which are listed after all others
 	for _, h := range f.Hosts {

@@ -112,7 +112,9 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	}
 	last := a.storage
 	next := storageAnswer{asked: q.At, faults: recovery.StorageFaults{}, present: map[storagewatch.Storage]bool{}}
-	if !answered {
+	if answered {
+		sv.shortages.Store(q.Host, shortagesIn(q, results))
+	} else {
 		next.present = last.present
 		for _, disk := range q.Disks {
 			next.faults[disk.Path] = recovery.StorageFault{Problem: "the storage test gets no answer", Fix: unanswered().Fix}

@@ -55,6 +55,8 @@ type Survey struct {
 	unlisted map[haven.VMID]time.Time
 	// faults has the recovery.StorageFaults of each host, for readers that must not wait for mu.
 	faults sync.Map
+	// shortages has the recovery.SpaceShortages of each host in the same way.
+	shortages sync.Map
 	// unmet is replaced as a whole, so that recovery never waits for mu.
 	unmet atomic.Pointer[map[haven.HostID]map[haven.Need]haven.NeedCheck]
 
@@ -190,6 +192,7 @@ func (sv *Survey) syncHosts(s *ledger.State, hosts []haven.HostID) {
 	for id, a := range sv.hosts {
 		if next[id] != a {
 			sv.faults.Delete(id)
+			sv.shortages.Delete(id)
 			sv.assessed = assessed{}
 		}
 	}

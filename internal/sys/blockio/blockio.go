@@ -163,37 +163,42 @@ func FileSystem(path string) (name string, local bool, err error) {
 	if err := unix.Statfs(path, &st); err != nil {
 		return "", false, fmt.Errorf("statfs %s: %w", path, err)
 	}
+	name, local = fileSystemOf(&st)
+	return name, local, nil
+}
+
+func fileSystemOf(st *unix.Statfs_t) (name string, local bool) {
 	switch uint32(st.Type) {
 	case unix.EXT4_SUPER_MAGIC:
-		return "ext4", true, nil
+		return "ext4", true
 	case unix.XFS_SUPER_MAGIC:
-		return "xfs", true, nil
+		return "xfs", true
 	case unix.BTRFS_SUPER_MAGIC:
-		return "btrfs", true, nil
+		return "btrfs", true
 	case unix.TMPFS_MAGIC:
-		return "tmpfs", true, nil
+		return "tmpfs", true
 	case unix.OVERLAYFS_SUPER_MAGIC:
-		return "overlay", true, nil
+		return "overlay", true
 	case unix.NFS_SUPER_MAGIC:
-		return "nfs", false, nil
+		return "nfs", false
 	case unix.CEPH_SUPER_MAGIC:
-		return "ceph", false, nil
+		return "ceph", false
 	case unix.FUSE_SUPER_MAGIC:
-		return "fuse", false, nil
+		return "fuse", false
 	case unix.OCFS2_SUPER_MAGIC:
-		return "ocfs2", false, nil
+		return "ocfs2", false
 	case 0x01161970:
-		return "gfs2", false, nil
+		return "gfs2", false
 	case unix.CIFS_SUPER_MAGIC:
-		return "cifs", false, nil
+		return "cifs", false
 	case unix.SMB2_SUPER_MAGIC:
-		return "smb2", false, nil
+		return "smb2", false
 	case 0x0bd00bd0:
-		return "lustre", false, nil
+		return "lustre", false
 	case 0x47504653:
-		return "gpfs", false, nil
+		return "gpfs", false
 	}
-	return fmt.Sprintf("0x%x", uint32(st.Type)), false, nil
+	return fmt.Sprintf("0x%x", uint32(st.Type)), false
 }
 
 func checkAlignment(p []byte, off int64) error {

@@ -11,43 +11,49 @@ import (
 )
 
 // ProbeStorage tests the storage of a VM's disk past this host's caches, and with write also whether it
-// accepts changes. It takes no lock, creates no file and never opens the disk for writing.
+// accepts changes. It takes no lock, creates no file and never opens the disk for writing. For a file, it also
+// returns the space of the file system.
 //
 // The error matches fs.ErrNotExist if there is no such disk, and syscall.EROFS if the storage is
 // read-only. A denied permission is no error: under root_squash QEMU has rights that root lacks.
 // ProbeStorage blocks while the storage hangs, so the agent calls it in a child process.
-func ProbeStorage(disk string, write bool) error {
+func ProbeStorage(disk string, write bool) (Space, error) {
 	var st unix.Statx_t
 	err := unix.Statx(unix.AT_FDCWD, disk, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &st)
 	if err != nil && !errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("stat %s: %w", disk, err)
+		return Space{}, fmt.Errorf("stat %s: %w", disk, err)
 	}
 	dir := filepath.Dir(disk)
 	switch st.Mode & unix.S_IFMT {
 	case unix.S_IFDIR:
 		dir = disk
 	case unix.S_IFCHR:
-		return nil
+		return Space{}, nil
 	case unix.S_IFBLK:
 		if write && readOnly(disk) {
-			return fmt.Errorf("%s: %w", disk, unix.EROFS)
+			return Space{}, fmt.Errorf("%s: %w", disk, unix.EROFS)
 		}
-		return readFirstBlock(disk)
+		return Space{}, readFirstBlock(disk)
 	}
-	kind, _, err := FileSystem(dir) // Network file systems ask their server.
+	var volume unix.Statfs_t
+	err = unix.Statfs(dir, &volume) // Network file systems ask their server.
 	for errors.Is(err, fs.ErrPermission) && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)
-		kind, _, err = FileSystem(dir)
+		err = unix.Statfs(dir, &volume)
 	}
+	if err != nil {
+		return Space{}, fmt.Errorf("statfs %s: %w", dir, err)
+	}
+	kind, _ := fileSystemOf(&volume)
 	// On these, opening the disk would recall the delegation, lease or capabilities of the VM's host.
 	recalls := slices.Contains([]string{"nfs", "cifs", "smb2", "ceph"}, kind)
-	if err == nil && !recalls && st.Mode&unix.S_IFMT == unix.S_IFREG {
+	if !recalls && st.Mode&unix.S_IFMT == unix.S_IFREG {
 		err = readFirstBlock(disk)
 	}
 	if err == nil && write {
 		err = touch(dir)
 	}
-	return err
+	return spaceOf(&volume), err
 }
 
 func readFirstBlock(disk string) error {

@@ -90,7 +90,8 @@ func (a adapter) StartAdapted(ctx context.Context, id haven.VMID, xml []byte, ho
 	}
 	paths, err := world.DiskPaths(xml)
 	for _, path := range paths {
-		err = errors.Join(err, a.storage.Probe(ctx, storagewatch.Disk{Path: path, Write: true}))
+		_, probeErr := a.storage.Probe(ctx, storagewatch.Disk{Path: path, Write: true})
+		err = errors.Join(err, probeErr)
 	}
 	if err != nil {
 		return vmrestart.Failed, nil, err

@@ -66,8 +66,8 @@ func (Share) Locate(_ context.Context, disks []storagewatch.Disk) (places []stor
 func (Share) Unmounted(context.Context, string) string { return "" }
 
 // Probe tests a disk's storage.
-func (s Share) Probe(ctx context.Context, disk storagewatch.Disk) error {
-	return s.ReadProbe(ctx, disk.Path)
+func (s Share) Probe(ctx context.Context, disk storagewatch.Disk) (storagewatch.Space, error) {
+	return s.Machine.StorageSpace(), s.ReadProbe(ctx, disk.Path)
 }
 
 // Read reads from each disk.

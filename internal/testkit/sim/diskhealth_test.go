@@ -74,3 +74,30 @@ func TestDiskFaultEndsWhenTheVMRestarts(t *testing.T) {
 		}
 	}})
 }
+
+func TestFullStorageIsAnnouncedAndItsVMResumes(t *testing.T) {
+	var mail mailbox
+	run(t, sim.Scenario{Seed: 1, VMs: 3, NFS: true, Wrap: mail.wrap, Unsettled: true, Script: func(c *sim.Cluster) {
+		untilHealthy(c)
+		h := c.Master()
+		h.Machine.FillStorage(98)
+		c.Sleep(20 * time.Second)
+		st := get[client.Status](c, "/v1/status")
+		p, found := problemOf(st, client.CauseVMStorageLow)
+		if !found || len(p.Hosts) != 3 || !strings.Contains(p.Detail, "98 % full") || !st.Healthy {
+			c.Broken("want one warning for all hosts, got %+v", st.Readiness)
+		}
+		mail.want(c, "vm-storage-low")
+
+		h.Machine.RunOutOfSpace(sim.VMID(h.N()), fmt.Sprintf("/shared/vm%d.img", h.N()))
+		c.Sleep(time.Minute)
+		h.Machine.FillStorage(50)
+		c.Sleep(20 * time.Second)
+		for _, vm := range get[[]client.VM](c, "/v1/vms") {
+			wasPaused := vm.VM == sim.VMID(h.N())
+			if vm.State != haven.VMRunning || (len(vm.Remediations) == 1) != wasPaused {
+				c.Broken("%+v", vm)
+			}
+		}
+	}})
+}

@@ -21,6 +21,6 @@ func (f files) Locate(_ context.Context, disks []storagewatch.Disk) (places []st
 }
 
 // Probe tests a disk's datastore.
-func (f files) Probe(ctx context.Context, disk storagewatch.Disk) error {
-	return f.open(ctx, disk.Path, disk.Write)
+func (f files) Probe(ctx context.Context, disk storagewatch.Disk) (storagewatch.Space, error) {
+	return f.l.h.Machine.StorageSpace(), f.open(ctx, disk.Path, disk.Write)
 }

@@ -298,6 +298,8 @@ func (h *Hypervisor) Resume(ctx context.Context, id haven.VMID) error {
 		return errors.New("it is in a migration") // libvirt lets nobody in between
 	case v.info.Reason == resumeFailed && len(h.m.w.where(id, func(i haven.VMInfo) bool { return i.Reason == arrived })) > 0:
 		return errors.New(`failed to get "write" lock`)
+	case v.info.FullDisk != "" && h.m.w.storageUsed == 100:
+		return nil // QEMU repeats the request, and pauses the VM again.
 	}
 	v.info.State, v.info.Reason, v.info.FullDisk, v.stranded = haven.VMRunning, "unpaused", "", false
 	h.m.tell(VMRuns, v, ByMigration, "%s runs on %s, %s", v.info.Name, h.m.id, ByMigration)

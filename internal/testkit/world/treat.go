@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 )
 
 // Pause pauses a VM that runs, for a reason in libvirt's words: user, io-error,
@@ -18,10 +19,25 @@ func (m *Machine) Pause(id haven.VMID, reason string) {
 	}
 }
 
-// RunOutOfSpace pauses a VM that runs, because the storage of an image is full.
+// FillStorage sets how many percent of the VMs' storage are used, for all machines.
+func (m *Machine) FillStorage(percent uint64) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	m.w.storageUsed = percent
+}
+
+// StorageSpace measures the VMs' storage, which has 100 GiB.
+func (m *Machine) StorageSpace() storagewatch.Space {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	return storagewatch.Space{Free: (100 - m.w.storageUsed) << 30, Total: 100 << 30}
+}
+
+// RunOutOfSpace fills the VMs' storage, and pauses a VM that runs because its image cannot grow.
 func (m *Machine) RunOutOfSpace(id haven.VMID, image string) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
+	m.w.storageUsed = 100
 	if v := m.vms[id]; m.on && v != nil && v.info.State == haven.VMRunning {
 		v.info.State, v.info.Reason, v.info.FullDisk = haven.VMPaused, "io-error", image
 		m.hint()

@@ -38,6 +38,8 @@ type World struct {
 	guests    map[haven.VMID]Guest // see SetGuest
 	hasGuests bool                 // a VM has had an interface or a Guest, so that runGuests has work
 	second    int64                // the Unix time up to which the guests have executed
+	// storageUsed is how full the VMs' storage is, in percent.
+	storageUsed uint64
 }
 
 // Kind says what an event is about.

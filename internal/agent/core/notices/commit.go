@@ -40,6 +40,7 @@ func isObservation(n recovery.Notice) bool {
 	case recovery.KindActionRequired, "awaits-release", "brake-holds", "hold-lasts", "hold-over", "disarm-pending", "disarmed",
 		"fence-device-mismatch", "storage-cut-failed", "readmit-failed", "blink", "power-on-failed", "power-on-over", "power-on-withheld",
 		"host-network-lost", "host-network-back", "vm-network-lost", "vm-disk-errors", "vm-disk-errors-over",
+		"vm-storage-low", "vm-storage-low-over",
 		"runs-twice", "vm-autostart-waits", "vm-firmware-replaced":
 		return true
 	case "held":

@@ -140,6 +140,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 			f.Hosts = append(f.Hosts, h)
 		}
 		f.ShutDown, f.SettingsInFiles = s.Shutdown.Active(), s.Settings == nil
+		f.LowStorages = recovery.LowStorages(s, in)
 		f.Upgrading = s.Level < ledger.PulledPlugLevel
 		policy := &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action}
 		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, policy), Separable: recovery.SeparableNeighbours(s, in, policy)}
