@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,8 +15,11 @@ import (
 	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
-// explainLines is the most that explain prints without --verbose.
-const explainLines = 10
+// explainLines is the most that explain prints without --verbose, and guestLines the most of them about guests.
+const (
+	explainLines = 10
+	guestLines   = 2
+)
 
 func (a *app) explain() *cobra.Command {
 	cmd := &cobra.Command{
@@ -110,7 +114,16 @@ func (e explainer) show(s client.Summary, details func()) {
 		details()
 		return
 	}
-	e.a.showSummary(s, explainLines-1)
+	guests := e.a.fieldLines(s.Guests)
+	for len(guests) > guestLines {
+		guests = dropLine(guests)
+	}
+	if s.Guests == "" {
+		e.a.showSummary(s, explainLines-1)
+	} else {
+		e.a.showSummary(s, explainLines-1-len(guests))
+		e.a.printField("Guests", strings.Join(guests, " "))
+	}
 	if s.Incident != "" && string(s.Incident) != e.name {
 		e.a.printField("Details", fmt.Sprintf("add --verbose, or see incident %s", s.Incident))
 	} else {
@@ -151,6 +164,9 @@ func (e explainer) host() error {
 
 func (e explainer) vm() error {
 	return explainAs(e, "/v1/vms/"+url.PathEscape(e.name), func(v client.VMDetail) error {
+		if v.Verification != nil {
+			v.Summary.Guests = v.Verification.Sentence() + "."
+		}
 		e.show(v.Summary, func() {
 			e.a.showSummary(v.Summary, 0)
 			e.a.printf("\n")

@@ -12,10 +12,7 @@ import (
 // it takes at most so many lines. The advice is never shortened, and its command stays on one
 // line, so that it can be pasted.
 func (a *app) showSummary(s client.Summary, room int) {
-	lines := func(text string) []string {
-		return strings.Split(wrap(oneLine(text), a.lineLimit()-fieldIndent, a.lineLimit() > 0), "\n")
-	}
-	happened, affected, next := lines(s.Happened), lines(s.Affected), lines(s.Next)
+	happened, affected, next := a.fieldLines(s.Happened), a.fieldLines(s.Affected), a.fieldLines(s.Next)
 	fixed := 1 + len(next) + min(1, len(s.Command))
 	for room > 0 && fixed+len(happened)+len(affected) > room && len(happened)+len(affected) > 2 {
 		if len(affected) >= len(happened) {
@@ -31,6 +28,11 @@ func (a *app) showSummary(s client.Summary, room int) {
 	if s.Command != "" {
 		a.printf("    %s\n", oneLine(s.Command))
 	}
+}
+
+// fieldLines returns the lines that a text takes as a field.
+func (a *app) fieldLines(text string) []string {
+	return strings.Split(wrap(oneLine(text), a.lineLimit()-fieldIndent, a.lineLimit() > 0), "\n")
 }
 
 // dropLine removes the last line, and marks the end of the one before.

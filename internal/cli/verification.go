@@ -11,11 +11,6 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// verificationText says whether a guest has worked since its latest move.
-func verificationText(v *client.Verification) string {
-	return fmt.Sprintf("After its %s, %s", v.Move, v.Text)
-}
-
 // waitVerified waits until Haven knows whether the guest of a VM that has just migrated works as before, and fails if
 // it does not. It does not wait for a guest that nobody talks to.
 func (a *app) waitVerified(ctx context.Context, to *target, vm client.VMDetail) error {

@@ -291,7 +291,7 @@ func (a *app) showVMFields(v client.VM) {
 		a.printField("Migration", migrationText(v.Migration))
 	}
 	if v.Verification != nil {
-		a.printField("Verified", verificationText(v.Verification))
+		a.printField("Verified", v.Verification.Sentence())
 	}
 	if v.Incident != "" {
 		a.printField("Incident", string(v.Incident))

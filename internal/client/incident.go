@@ -108,10 +108,11 @@ type IncidentVM struct {
 	// Hold are the result of later events.
 	Target     haven.HostID `json:"target,omitempty"`
 	Superseded bool         `json:"superseded,omitempty"`
-	// Guest is the latest result of verifying its guest after this incident's restart, as in Verification.Result.
-	// GuestText also says what Haven then did. It is set as soon as the verification begins.
-	Guest     string `json:"guest,omitempty"`
-	GuestText string `json:"guest_text,omitempty"`
+	// Guest says whether its guest worked after this incident's restart. GuestThen is set if the VM migrated on while the
+	// guest was cut off, or before there was a result. GuestText says both in plain words.
+	Guest     GuestResult `json:"guest,omitzero"`
+	GuestThen GuestResult `json:"guest_then,omitzero"`
+	GuestText string      `json:"guest_text,omitempty"`
 	// StateText says what became of it in this incident. HoldText is Hold in plain words.
 	StateText string `json:"state_text,omitempty"`
 	HoldText  string `json:"hold_text,omitempty"`

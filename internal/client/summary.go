@@ -17,6 +17,8 @@ type Summary struct {
 	Happened string `json:"happened"`
 	Affected string `json:"affected"`
 	Next     string `json:"next"`
+	// Guests says whether the guests worked after their restart or migration. It is empty if none was verified.
+	Guests string `json:"guests,omitempty"`
 	// Command is what Next refers to, if anything. Next then ends with a colon.
 	// Step is as in ActionRequired, or power-off or release. It is empty if the command only shows something.
 	Command  string           `json:"command,omitempty"`

@@ -8,21 +8,29 @@ import (
 
 // Verification says whether a guest works after its latest restart or migration as it did before.
 type Verification struct {
+	GuestResult
 	// Move is restart or migration. It took the VM from From to Host at BegunAt.
 	Move    string       `json:"move"`
 	From    haven.HostID `json:"from,omitempty"`
-	Host    haven.HostID `json:"host"`
 	BegunAt time.Time    `json:"begun_at,omitzero"`
 	// InUse is set if the guest had steady traffic, which the verification waits for.
 	InUse bool `json:"in_use,omitempty"`
-	// Result is works, cannot-tell, cut-off or fails. It is empty while the verification is open.
-	Result string `json:"result,omitempty"`
 	// Text is the result in plain words.
 	Text string `json:"text"`
 }
 
+// Sentence says whether the guest has worked since its move, without a full stop.
+func (v *Verification) Sentence() string { return "After its " + v.Move + ", " + v.Text }
+
+// GuestResult is the result of a verification on one host.
+type GuestResult struct {
+	Host haven.HostID `json:"host"`
+	// Result is works, cannot-tell, cut-off or fails. It is empty while the verification is open.
+	Result string `json:"result,omitempty"`
+}
+
 // Failed reports whether the guest does not work as before.
-func (v *Verification) Failed() bool { return v.Result == "cut-off" || v.Result == "fails" }
+func (r GuestResult) Failed() bool { return r.Result == "cut-off" || r.Result == "fails" }
 
 // AwaitedGuest is a VM that has left a host in maintenance, and may have to return to it.
 type AwaitedGuest struct {

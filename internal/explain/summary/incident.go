@@ -13,6 +13,12 @@ import (
 
 // OfIncident summarises an incident, open or closed.
 func (f Facts) OfIncident(in client.Incident) client.Summary {
+	s := f.describeIncident(in)
+	s.Guests = describeGuests(in)
+	return s
+}
+
+func (f Facts) describeIncident(in client.Incident) client.Summary {
 	if len(in.Hosts) > 0 {
 		return f.ofClusterOutage(in)
 	}

@@ -155,7 +155,16 @@ func TestMigrationToHostThatCutsGuestsOff(t *testing.T) {
 			g.World.Ping(sim.VMID(g.bad.N()), gueststatus.IPv4)
 			return len(blamedHosts(g.Cluster)) == 0
 		})
-		g.poll("a rebalance to the preferred host", time.Minute, func() bool { return len(rebalanceOf(g.Cluster).Moves) == 1 })
+
+		// The fault may have been about this guest alone, so only an operator sends it back.
+		if moves := rebalanceOf(g.Cluster).Moves; len(moves) > 0 {
+			g.Broken("the rebalance proposes %+v", moves)
+		}
+		worked := "the guest worked on " + string(g.bad.ID) + " as before"
+		g.expect("haven vm migrate {vm} --wait "+string(g.bad.ID), 0, worked)
+		g.expect("haven vms {vm}", 0, worked)
+		g.expect("haven explain {vm}", 0, worked)
+		g.expect("haven audit", 0, worked, "the guest was cut off on "+string(g.bad.ID))
 		once(g.Cluster, 1, 1, 2)
 	})
 }
@@ -199,6 +208,21 @@ func TestPlannedWorkMeetsHostThatCutsGuestsOff(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestMaintenanceWaitsForItsGuests(t *testing.T) {
+	withGuests(t, 2, func(g *guestScript) {
+		g.putInUse()
+		g.BreakBridge(g.bad, world.DropsIP)
+		test := "haven vm migrate {vm} " + string(g.bad.ID)
+		g.expect("haven maintenance on {host} --migrate --wait", cli.ExitFailed, "has not shown yet", test, "!can be rebooted")
+		g.expect("haven hosts "+string(g.bad.ID), 0, "was cut off from", test)
+		g.untilWorksOn(g.h, 2, time.Minute)
+		g.BreakBridge(g.bad, "")
+		g.expect(test+" --wait", 0)
+		g.expect("haven hosts {host}", 0, "can be rebooted")
+		g.wantBlamed()
+	})
 }
 
 // The guest looks cut off everywhere. Its alarm must outlast both its agent and the master.

@@ -16,8 +16,8 @@ func verificationView(vm *ledger.VM) *client.Verification {
 		return nil
 	}
 	view := &client.Verification{
-		Move: string(gueststatus.Restarted), From: v.From, Host: v.Host, BegunAt: v.BegunAt,
-		InUse: vm.Baseline.InUse(), Result: string(v.Result), Text: v.Outcome().Text(),
+		GuestResult: guestResultView(v.Outcome()), Move: string(gueststatus.Restarted), From: v.From, BegunAt: v.BegunAt,
+		InUse: vm.Baseline.InUse(), Text: v.Outcome().Text(),
 	}
 	if v.FollowsMigration() {
 		view.Move = string(gueststatus.Migrated)
@@ -26,6 +26,10 @@ func verificationView(vm *ledger.VM) *client.Verification {
 		view.Text += fmt.Sprintf("; before that, it was cut off from %s on %s", v.Earlier.Path.Network, v.Earlier.Host)
 	}
 	return view
+}
+
+func guestResultView(r ledger.VerificationResult) client.GuestResult {
+	return client.GuestResult{Host: r.Host, Result: string(r.Result)}
 }
 
 // recoveryFacts returns the master's latest input and its settings. On any other agent, the input knows no host.
@@ -68,14 +72,14 @@ func (vw *Views) addRestartedGuest(v *client.IncidentVM, s *ledger.State, incide
 	if guest == nil {
 		return
 	}
-	v.Guest, v.GuestText = string(guest.Restarted.Result), guest.Restarted.Text()
+	v.Guest, v.GuestText = guestResultView(guest.Restarted), guest.Restarted.Text()
 	if later := guest.Migrated; later.Host != "" {
-		v.Guest = string(later.Result)
+		v.GuestThen = guestResultView(later)
 		v.GuestText += fmt.Sprintf(". The VM then migrated to %s, and %s", later.Host, later.Text())
 	}
 	current := vm.CurrentVerification()
-	isStillCutOff := v.Guest == string(gueststatus.ResultCutOff) && vm.CurrentCutOff() != nil
-	if isStillCutOff && current != nil && current.Incident == incident.ID {
+	isStillCutOff := vm.CurrentCutOff() != nil && current != nil && current.Result == gueststatus.ResultCutOff
+	if isStillCutOff && current.Incident == incident.ID {
 		in, cfg := vw.recoveryFacts()
 		response, _ := recovery.CutOffResponse(s, vm, in, cfg)
 		v.GuestText += ". " + response
@@ -86,7 +90,7 @@ func (vw *Views) addRestartedGuest(v *client.IncidentVM, s *ledger.State, incide
 // That is known only until the VM moves again.
 func withGuestAfter(v client.IncidentVM, vm *ledger.VM, o ledger.Outage) client.IncidentVM {
 	if last := vm.Verification; last != nil && !last.FollowsMigration() && last.BegunAt.Equal(o.Until) {
-		v.Guest, v.GuestText = string(last.Result), last.Outcome().Text()
+		v.Guest, v.GuestText = guestResultView(last.Outcome()), last.Outcome().Text()
 	}
 	return v
 }
