@@ -25,7 +25,8 @@ func (a *app) waitVerified(ctx context.Context, to *target, vm client.VMDetail) 
 		v := vm.Verification
 		switch {
 		case v == nil || !v.BegunAt.Equal(first.BegunAt):
-			return fmt.Errorf("%s stopped or moved again before its guest was verified; see 'haven vms %s'", vm.Name, plain.ShellQuote(vm.Name))
+			const format = "%s stopped or moved again before its guest was verified; see 'haven vms %s'"
+			return fmt.Errorf(format, vm.Name, plain.ShellQuote(vm.Name))
 		case v.Failed():
 			return guestFailure(vm.VM)
 		case v.Result != "":

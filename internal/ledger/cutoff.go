@@ -86,7 +86,8 @@ func (s *State) blame(vm *VM, cut *CutOff, at time.Time) {
 	ofPath := withoutMatches(h.CutOffMarks, func(m CutOffMark) bool { return m.Path != cut.Path })
 	isKnown := slices.ContainsFunc(ofPath, func(m CutOffMark) bool { return m.VM == vm.ID })
 	if !isKnown && len(ofPath) < maxMarksOfPath {
-		h.CutOffMarks = keepLast(append(slices.Clone(h.CutOffMarks), CutOffMark{Path: cut.Path, VM: vm.ID, VMName: vm.Name}), maxMarks)
+		mark := CutOffMark{Path: cut.Path, VM: vm.ID, VMName: vm.Name}
+		h.CutOffMarks = keepLast(append(slices.Clone(h.CutOffMarks), mark), maxMarks)
 	}
 }
 

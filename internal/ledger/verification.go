@@ -206,7 +206,8 @@ func (s *State) verifyRestart(vm *VM, at time.Time) {
 	if s.Level < GuestStatusLevel {
 		return
 	}
-	v := Verification{Epoch: vm.Epoch, Move: gueststatus.Restarted, From: vm.LastHost, Host: vm.Owner, BegunAt: at, Incident: vm.Order.Incident}
+	v := Verification{Epoch: vm.Epoch, Move: gueststatus.Restarted, From: vm.LastHost, Host: vm.Owner, BegunAt: at}
+	v.Incident = vm.Order.Incident
 	if vm.Order.Resumes {
 		v.Move, v.Resumed = gueststatus.Migrated, true
 	}
@@ -219,7 +220,8 @@ func (s *State) verifyMigration(vm *VM, c MoveVM) {
 	if s.Level < GuestStatusLevel || (!byHaven && !c.Live) {
 		return
 	}
-	v := Verification{Epoch: c.Epoch + 1, Move: gueststatus.Migrated, From: vm.Owner, Host: c.Host, BegunAt: c.At, ByHand: !byHaven}
+	v := Verification{Epoch: c.Epoch + 1, Move: gueststatus.Migrated, From: vm.Owner, Host: c.Host, BegunAt: c.At}
+	v.ByHand = !byHaven
 	cut, last := vm.CurrentCutOff(), vm.CurrentVerification()
 	if last.Open() || (cut != nil && last != nil && last.Result == gueststatus.ResultCutOff) {
 		v.Earlier = last.Earlier

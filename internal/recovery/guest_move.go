@@ -36,7 +36,8 @@ func planForCutOff(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) cutOf
 	case policy == haven.NetworkLostIgnore:
 		return cutOffPlan{whyNot: "its network_lost policy is ignore"}
 	case hasHadItsTry(vm, in):
-		return cutOffPlan{whyNot: fmt.Sprintf("it was cut off on %s too, and Haven tries only one other host", vm.Verification.Earlier.Host)}
+		earlier := vm.Verification.Earlier.Host
+		return cutOffPlan{whyNot: fmt.Sprintf("it was cut off on %s too, and Haven tries only one other host", earlier)}
 	case !placed && policy != haven.NetworkLostMigrate:
 		return cutOffPlan{whyNot: "no move by Haven has caused this, and its network_lost policy is report"}
 	case !placed && (vm.Unprotected || s.OptedOut(vm.ID)):
@@ -193,7 +194,8 @@ func AwaitedGuest(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) (why s
 	response, final := CutOffResponse(s, vm, in, cfg)
 	why = fmt.Sprintf("%s is cut off from %s on %s. %s", vm.Name, pathText(cut.Path), vm.Owner, response)
 	if final {
-		why += fmt.Sprintf(". Repair that network or, if the guest is fine, run 'haven vm set %s network_lost=ignore'", vmArgument(vm.Name))
+		const advice = ". Repair that network or, if the guest is fine, run 'haven vm set %s network_lost=ignore'"
+		why += fmt.Sprintf(advice, vmArgument(vm.Name))
 	}
 	return why, final
 }

@@ -60,7 +60,9 @@ func (gv *guestVerifier) step(s *ledger.State) {
 	if s.Level < ledger.GuestStatusLevel {
 		return
 	}
-	maps.DeleteFunc(gv.guests, func(id haven.VMID, p *guestProgress) bool { return s.VMs[id] == nil || s.VMs[id].Epoch != p.epoch })
+	maps.DeleteFunc(gv.guests, func(id haven.VMID, p *guestProgress) bool {
+		return s.VMs[id] == nil || s.VMs[id].Epoch != p.epoch
+	})
 	// Actions begin only after the commit, so a commit of its own would delay them.
 	delaysActions := len(gv.out.Actions) > 0 && len(gv.out.Commands) == 0
 	if delaysActions || gv.in.CommitsPending {

@@ -24,7 +24,9 @@ const (
 
 // rankByNetworks adds to the planner's ranks, so that hosts on which one of the networks is down, and those in
 // cutOff, come last among those that can start the VM.
-func rankByNetworks(ranks map[haven.HostID]int, state guestnet.State, networks []haven.GuestNetwork, cutOff []haven.HostID) map[haven.HostID]int {
+func rankByNetworks(
+	ranks map[haven.HostID]int, state guestnet.State, networks []haven.GuestNetwork, cutOff []haven.HostID,
+) map[haven.HostID]int {
 	all := map[haven.HostID]int{}
 	for _, n := range networks {
 		for _, host := range state.Networks[n].Faulty {

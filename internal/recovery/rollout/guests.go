@@ -60,7 +60,8 @@ func (r roll) cutOffOnReturn() string {
 		vm := r.s.VMs[mark.VM]
 		leftSince := func(d ledger.Departure) bool { return d.Host == r.Host && d.At.After(r.Since) }
 		if vm != nil && slices.ContainsFunc(vm.CutOffOn, leftSince) {
-			return fmt.Sprintf("%s was cut off from %s when it returned, and had to move again; see 'haven hosts %s'", vm.Name, mark.Path.Network, r.Host)
+			const format = "%s was cut off from %s when it returned, and had to move again; see 'haven hosts %s'"
+			return fmt.Sprintf(format, vm.Name, mark.Path.Network, r.Host)
 		}
 	}
 	return ""
