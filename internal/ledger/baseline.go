@@ -81,5 +81,5 @@ func ValidPath(p gueststatus.Path) bool {
 	return n.Name != "" && fits && slices.Contains([]gueststatus.Family{"", gueststatus.IPv4, gueststatus.IPv6}, p.Family)
 }
 
-// forgetFlows drops the traffic of a guest that its user has stopped. Its clients may be gone when it starts again.
+// forgetFlows drops the traffic of a guest that is stopped or no longer followed. Its clients may go away meanwhile.
 func (vm *VM) forgetFlows() { vm.Baseline.Flows = nil }

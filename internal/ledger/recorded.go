@@ -144,6 +144,7 @@ func (s *State) keepAsRecorded(vm *VM) {
 	if vm.LastHost == vm.Owner {
 		kept.Firmware = vm.Firmware
 	}
+	kept.forgetFlows() // Nothing keeps them up to date, and they would be expected after its next migration.
 	s.addRecorded(kept)
 }
 

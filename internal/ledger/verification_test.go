@@ -219,6 +219,16 @@ func TestStoppedGuestLosesOnlyItsFlows(t *testing.T) {
 	}
 }
 
+func TestUntrackedGuestLosesItsFlows(t *testing.T) {
+	track, traffic := protect(vm2, "a", "a1"), inUse(1)
+	track.Unprotected = true
+	traffic.VM = vm2
+	s := build(t, threeAtLevel(Newest, track, traffic, UnprotectVM{VM: vm2, Epoch: 1, Host: "a", Boot: "a1"}, track)...)
+	if b := s.VMs[vm2].Baseline; b.InUse() || !b.Sends {
+		t.Errorf("it is tracked again with %+v", b)
+	}
+}
+
 func TestBadReportsAboutGuestsAreRejected(t *testing.T) {
 	large := inUse(2)
 	large.Baseline.Flows = slices.Repeat(large.Baseline.Flows, maxBaselineFlows+1)

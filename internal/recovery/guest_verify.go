@@ -294,9 +294,11 @@ func includes(cutOff, other gueststatus.Path) bool {
 }
 
 func anyVMUses(s *ledger.State, network haven.GuestNetwork) bool {
-	for _, vm := range s.VMs {
-		if usesNetwork(vm, network) {
-			return true
+	for _, vms := range []map[haven.VMID]*ledger.VM{s.VMs, s.Recorded} {
+		for _, vm := range vms {
+			if usesNetwork(vm, network) {
+				return true
+			}
 		}
 	}
 	return false
