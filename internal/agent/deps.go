@@ -180,7 +180,7 @@ type Hypervisor struct {
 	// Guests checks whether guests are responsive.
 	Guests vms.Guests
 	// GuestObserver looks at the guests from outside.
-	GuestObserver guestwatch.Observer `dep:"optional"`
+	GuestObserver guestwatch.Observer
 	// Remediator remediates VMs as their policies say.
 	Remediator vms.Remediator
 	// Migrator migrates running VMs.

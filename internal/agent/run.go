@@ -185,9 +185,7 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 	part("guests", infallible(a.vms.Health.RunConditions))
 	part("trials of start conditions", infallible(a.vms.Health.RunTrials))
 	part("guest health checks", infallible(a.vms.Health.RunGuestChecks))
-	if a.hyp.GuestObserver != nil {
-		part("guest status", infallible(a.guestwatch.Run))
-	}
+	part("guest status", infallible(a.guestwatch.Run))
 	part("load measurement", infallible(func(ctx context.Context) { a.vmWatcher.MeasureUsage(ctx, a.hyp.Usage, a.log) }))
 	part("last-alive stamp", infallible(a.report.KeepStamp(a.d.LastAlive)))
 }

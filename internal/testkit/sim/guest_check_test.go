@@ -2,7 +2,6 @@ package sim_test
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -323,11 +322,7 @@ func (k *guestCheck) checkNoHostIsBlamed() {
 func blamedHosts(c *sim.Cluster) (hosts []haven.HostID) {
 	c.Ledger(func(s *ledger.State) {
 		for _, id := range s.HostIDs() {
-			stored, err := json.Marshal(s.Hosts[id])
-			if err != nil {
-				c.Broken("encode the record of %s: %v", id, err)
-			}
-			if strings.Contains(string(stored), `"cut_off_marks"`) {
+			if len(s.Hosts[id].CutOffMarks) > 0 {
 				hosts = append(hosts, id)
 			}
 		}
