@@ -181,10 +181,10 @@ func TestRecordedVMStartsElsewhereAndItsLeftoverIsSetAside(t *testing.T) {
 	latest := func(host haven.HostID) haven.Inventory { return w.inventory(w.hosts[host]) }
 	old := Instruct(w.state, "a", latest("a"), latest)
 	if !slices.Equal(old.SetAside, []haven.VMID{id}) || len(old.Protected) != 1 || old.Protected[0].Here {
-		t.Errorf("its old host is told %+v", old)
+		t.Errorf("its old host gets the instruction %+v", old)
 	}
 	if now := Instruct(w.state, at[0], latest(at[0]), latest); len(now.Protected)+len(now.SetAside) > 0 {
-		t.Errorf("its new host is told %+v", now)
+		t.Errorf("its new host gets the instruction %+v", now)
 	}
 
 	delete(w.a.vms, id)

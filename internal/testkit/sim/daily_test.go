@@ -213,7 +213,7 @@ func TestDailyMessagesAreTrue(t *testing.T) {
 			l.shutDown()
 			l.h.PowerOff(false)
 			l.Sleep(30 * time.Second)
-			l.expect("haven host remove {host}", cli.ExitRefused, "template and {vm}. Add --drain .* --forget")
+			l.expect("haven host remove {host}", cli.ExitRefused, "template, {vm}. Add --drain .* --forget")
 			l.expect("haven host remove {host} --drain", cli.ExitRefused, "cannot move template", "repeat this command with --forget")
 			l.expect("haven host remove {host} --forget", cli.ExitOK, "is removed")
 			l.expect("haven vms {vm}", cli.ExitOK)

@@ -89,7 +89,7 @@ func TestEveryDefinitionSurvivesItsHost(t *testing.T) {
 		"the removal of a dead host": func(l lifecycle) {
 			l.unprotectWithTemplate()
 			l.loseHost()
-			l.expect("haven host remove {host}", cli.ExitRefused, "template and {vm}. Add --drain .* --forget")
+			l.expect("haven host remove {host}", cli.ExitRefused, "template, {vm}. Add --drain .* --forget")
 			l.expect("haven host remove {host} --drain", cli.ExitOK, "is removed", "!leave the cluster")
 			l.staysOff()
 			l.expect("haven vms template", cli.ExitOK, "!on {host}")
