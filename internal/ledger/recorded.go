@@ -120,7 +120,6 @@ func (s *State) takeOverRecorded(vm *VM) {
 	if old == nil {
 		return
 	}
-	vm.Baseline = old.Baseline
 	vm.LeftoverDefinitionHosts = without(old.LeftoverDefinitionHosts, vm.Owner)
 	if old.Owner == vm.Owner && vm.Facts.Needs.FirmwareState {
 		vm.Firmware = old.Firmware
@@ -139,7 +138,7 @@ func (s *State) keepAsRecorded(vm *VM) {
 		Definition: vm.Definition, Facts: vm.Facts, Revision: vm.Revision, RequirementsEpoch: vm.RequirementsEpoch,
 		Unprotected: true, Autostart: vm.Autostart, Desired: vm.Desired, Phase: PhaseOwned, Epoch: vm.Epoch,
 		Owner: vm.Owner, OwnerBoot: vm.OwnerBoot, LastHost: vm.Owner,
-		LeftoverDefinitionHosts: vm.LeftoverDefinitionHosts, Baseline: vm.Baseline,
+		LeftoverDefinitionHosts: vm.LeftoverDefinitionHosts,
 	}
 	if vm.LastHost == vm.Owner {
 		kept.Firmware = vm.Firmware
