@@ -88,6 +88,9 @@ type Deps struct {
 	SessionsFile string
 	// RevokedFile keeps the revoked certificates; empty keeps them in memory.
 	RevokedFile string
+	// CandidatesFile, if set, keeps the VMs that a master may just have protected across a crash of the agent. It must
+	// be on a file system that cannot hang.
+	CandidatesFile string
 	// Hypervisor is nil on a witness, and only there.
 	Hypervisor *Hypervisor `dep:"optional"`
 	// Disks reads the disks of other hosts' VMs.
@@ -213,9 +216,6 @@ type Hypervisor struct {
 	Guard *startguard.Host
 	// Revisions keeps VMs from starting with outdated disks.
 	Revisions vms.Revisions
-	// CandidatesFile, if set, keeps the VMs that a master may just have protected across a crash of the agent. It must
-	// be on a file system that cannot hang.
-	CandidatesFile string
 	// Reset resets this machine at once, without touching anything that could hang. It returns only
 	// if it fails.
 	Reset func() error

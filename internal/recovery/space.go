@@ -131,7 +131,7 @@ func (sa *spaceAlerter) step(s *ledger.State) {
 			delete(sa.open, mount)
 			sa.notice(Notice{
 				Kind: "vm-storage-low-over", DedupKey: alert.dedupKey,
-				Text: fmt.Sprintf("No VM writes to nearly full storage at %s any more.", mount),
+				Text: fmt.Sprintf("The storage at %s is no longer nearly full, or no VM uses it.", mount),
 			})
 		}
 	}

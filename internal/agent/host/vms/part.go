@@ -34,7 +34,7 @@ import (
 type Deps struct {
 	WritableDisks WritableDisksFunc
 	BackingFiles  BackingFilesFunc
-	// CandidatesFile is optional; see agent.Hypervisor.
+	// CandidatesFile is optional; see agent.Deps.
 	CandidatesFile string
 
 	Boot haven.BootID

@@ -21,6 +21,10 @@ func TestIncidentShowsWhenTheVMRanAgain(t *testing.T) {
 			Outages: []ledger.Outage{{Incident: "i1", Boot: haven.BootID("b1"), From: at(0), Until: tt.until, Dated: true}},
 		}
 		vm.Order.Incident = "i1"
+		vm.Order.Target = "kvm-02"
+		if !tt.until.IsZero() {
+			vm.Outages[0].To = "kvm-02"
+		}
 		if v := freedVM(vm, "i1"); !v.DownSince.Equal(at(0)) || !v.ReportedAt.Equal(tt.want) {
 			t.Errorf("%s: down from %v to %v, want from %v to %v", name, v.DownSince, v.ReportedAt, at(0), tt.want)
 		}
