@@ -126,6 +126,8 @@ func (f filter) sent() asm.Instructions {
 		)
 	}
 	return slices.Concat(
+		// QEMU itself announces a migrated guest with RARP, from the guest's address.
+		asm.Instructions{asm.JEq.Imm(regType, unix.ETH_P_RARP, labelEnd)},
 		skipHosts,
 		f.skipIfFilled(slotSent, "noted"),
 		f.fill(slotSent, regSource),

@@ -46,6 +46,7 @@ func checkFrames(h *testHost, guest, cable port) {
 		{"its own neighbour solicitation", guest, frame(guestMAC, clientMAC, ipv6)[:86], "sent"},
 		{"its own broadcast", guest, frame(guestMAC, broadcastMAC, ipv4), "sent"},
 		{"an ARP request", guest, frame(guestMAC, broadcastMAC, arp), "sent, ARP"},
+		{"QEMU's announcement", guest, frame(guestMAC, broadcastMAC, unix.ETH_P_RARP), ""},
 		{"ARP to a local VM", guest, frame(guestMAC, neighbourMAC, arp), "sent"},
 		{"IPv4 to a local VM", guest, frame(guestMAC, neighbourMAC, ipv4), "sent"},
 		{"IPv4 to the host", guest, frame(guestMAC, bridgeMAC, ipv4), "sent"},
