@@ -31,7 +31,7 @@ const (
 	Resets    Reason = "resets"     // it keeps resetting
 	Detached  Reason = "detached"   // an interface is not attached to its network
 	CutOff    Reason = "cut-off"    // the traffic that it used to get from beyond its host has stopped
-	SendsNone Reason = "sends-none" // it has sent no frame since its restart, although it did before
+	SendsNone Reason = "sends-none" // it has sent no frame since its restart or migration, although it did before
 )
 
 // The reasons that the master adds from its other evidence.

@@ -15,6 +15,8 @@ const (
 	bootAllowance = 70 * time.Second
 	// firstFrameWithin is how long a guest that boots may send nothing.
 	firstFrameWithin = 10 * time.Minute
+	// answerWait is how long a verification waits for a frame from a migrated guest that traffic reaches.
+	answerWait = 2 * time.Minute
 	// blindSamples is how long a verification waits for frames that the host cannot see.
 	blindSamples = int(2 * time.Minute / SampleInterval)
 )
@@ -69,11 +71,16 @@ func (t *Tracker) verify(r Record, fault Status) Status {
 	case t.unlisted >= blindSamples:
 		v.outcome = cannotTell(whyUnobserved)
 	case t.isUnobserved(), slices.ContainsFunc(t.nics, (*nic).mayBeDetached):
+	case previous == frozenOutcome() && t.sentAt.IsZero():
+		return t.frozenStatus()
 	case t.awaitsFirstFrame(r):
 		return t.awaitFirstFrame(r)
 	default:
 		outcome := t.compareFlows(r)
 		v.outcome = cmp.Or(outcome, v.outcome)
+		if outcome == frozenOutcome() {
+			return t.frozenStatus()
+		}
 		// After an alarm, the traffic may be only an operator's ping.
 		if outcome.Result == ResultWorks && previous.Result == "" {
 			for _, n := range t.nics {
@@ -86,6 +93,20 @@ func (t *Tracker) verify(r Record, fault Status) Status {
 }
 
 func cannotTell(why string) Outcome { return Outcome{Result: ResultCannotTell, Detail: why} }
+
+// frozenOutcome is that of a migrated guest whose clients have got no answer, and have given up.
+func frozenOutcome() Outcome {
+	const detail = "it has answered none of its traffic since its migration, and may be frozen"
+	return Outcome{Result: ResultFails, Detail: detail}
+}
+
+// frozenStatus returns the status for frozenOutcome, or the zero value while the host cannot see the guest's frames.
+func (t *Tracker) frozenStatus() Status {
+	if !slices.ContainsFunc(t.nics, (*nic).isWatched) {
+		return Status{}
+	}
+	return fails(SendsNone, frozenOutcome().Detail)
+}
 
 // staysCutOff reports whether an outcome says that a path is cut off, and nothing has arrived on it since the move.
 // The outcome for a detached interface is not kept in this way, because the samples show when that fault ends.
@@ -157,8 +178,10 @@ const (
 	excused                  // its senders are absent
 	excusedWaiting           // likewise, but other traffic may still show that the path works
 	arrived
+	unanswered // it arrives, and the guest sends nothing
 	unobservable
 	awaited
+	abandoned // it has arrived, the guest has sent nothing, and it has stopped
 	missing
 )
 
@@ -183,10 +206,14 @@ func (t *Tracker) compareFlows(r Record) Outcome {
 		const format = "the %s traffic that it used to get on %s has not returned since its %s"
 		detail := fmt.Sprintf(format, worstPath.Family, worstPath.Network, r.Move)
 		return Outcome{Result: ResultCutOff, Detail: detail, Path: worstPath}
+	case abandoned:
+		return frozenOutcome()
 	case awaited, excusedWaiting:
 		return Outcome{}
 	case unobservable:
 		return cannotTell(whyUnobservable)
+	case unanswered:
+		return cannotTell("traffic reaches it, but it has sent nothing since its migration")
 	case arrived:
 		return Outcome{Result: ResultWorks, Detail: "its traffic reaches it as before"}
 	case excused:
@@ -208,6 +235,8 @@ func (t *Tracker) stateOf(n *nic, f *flow, r Record) flowState {
 	switch {
 	case !f.inUse:
 		return noFlow
+	case f.heard() && r.Baseline.Sends && t.sentAt.IsZero():
+		return t.stateWithoutAnswer(n, f)
 	case f.heard():
 		return arrived
 	case n.isUnobservable():
@@ -220,4 +249,18 @@ func (t *Tracker) stateOf(n *nic, f *flow, r Record) flowState {
 		return awaited
 	}
 	return missing
+}
+
+// stateWithoutAnswer is stateOf for a flow that has reached a guest which has sent nothing on this host. Frames reach
+// a frozen guest too, until its clients ask for its address again. A pure receiver answers that, and keeps its traffic.
+func (t *Tracker) stateWithoutAnswer(n *nic, f *flow) flowState {
+	switch {
+	case n.isUnobservable():
+		return unobservable
+	case f.silence >= patience(f.gap) && !f.sendersAbsent:
+		return abandoned
+	case t.watched < answerWait:
+		return awaited
+	}
+	return unanswered
 }

@@ -31,6 +31,12 @@ func TestVerification(t *testing.T) {
 		{"another client reaches it", pinged, Migrated, talks(IPv4, laptop), ResultWorks, Path{}, 10 * second, "as before"},
 		{"a check each minute returns", every(minute, pinged), Migrated, every(minute, pinged), ResultWorks, Path{}, minute, "as before"},
 		{"a check each minute does not", every(minute, pinged), Migrated, all(), ResultCutOff, v4, 200 * second, "IPv4"},
+		{"it freezes", pinged, Migrated, atSeconds([]int{10, 15}, receives(IPv4, router)), ResultFails, Path{}, 45 * second, "frozen"},
+		{"it only receives", pinged, Migrated, receives(IPv4, router), ResultCannotTell, Path{}, 125 * second, "sent nothing"},
+		{
+			"it only answers ARP", pinged, Migrated, all(receives(IPv4, router), every(30*second, sendsARP)),
+			ResultWorks, Path{}, 30 * second, "as before",
+		},
 		{"a quiet guest migrates", boots, Migrated, all(), ResultCannotTell, Path{}, 5 * second, "no steady traffic"},
 		{"a quiet guest is detached", boots, Migrated, detached, ResultCutOff, Path{Network: br0}, 15 * second, "vnet3"},
 		{"its client is a neighbour or down", talks(IPv4, clientVM), Migrated, clientAbsent, ResultCannotTell, Path{}, 35 * second, "VMs that"},
@@ -249,4 +255,21 @@ func TestBaselineOutlastsTheTimeBetweenDHCPAndTheServices(t *testing.T) {
 	h.move(Restarted)
 	h.run(2*time.Minute+SampleInterval, atSeconds([]int{20}, pinged))
 	h.wantGap(0)
+}
+
+func TestGuestThatFreezesInItsMigrationFailsUntilItSends(t *testing.T) {
+	h := busyHost(t, pinged)
+	h.move(Migrated)
+	h.until(decided, atSeconds([]int{10}, receives(IPv4, router)))
+	h.run(time.Hour, receives(IPv4, laptop))
+	h.wantStatus(NotWorking, SendsNone)
+	h.restartAgent()
+	h.run(time.Hour)
+	h.wantStatus(NotWorking, SendsNone)
+	h.wantResult(ResultFails, Path{})
+	h.wantAlarms(1)
+
+	h.run(SampleInterval, pinged)
+	h.wantStatus(Working, "")
+	h.wantResult(ResultWorks, Path{})
 }
