@@ -23,6 +23,9 @@ type Verification struct {
 	BegunAt time.Time    `json:"begun_at"`
 	// Resumed is set if an order started the VM from saved memory. The guest does not boot then, so Move is Migrated.
 	Resumed bool `json:"resumed,omitempty"`
+	// Booting is set if a guest that was in use has migrated before it worked after its restart. It may be booting
+	// still, or be stuck in its firmware, so its host waits for it as after a restart.
+	Booting bool `json:"booting,omitempty"`
 	// ByHand is set if a user migrated the VM without Haven.
 	ByHand bool `json:"by_hand,omitempty"`
 	// Result is empty until the VM's host has one. Detail is a clause that explains it.
@@ -55,6 +58,14 @@ func (v *Verification) Final() bool {
 
 // FollowsMigration reports whether the VM came to its host live, and not by a start.
 func (v *Verification) FollowsMigration() bool { return v.Move == gueststatus.Migrated && !v.Resumed }
+
+// awaitsBoot reports whether a guest has been restarted, and is not known to have booted since. It is false for nil.
+func (v *Verification) awaitsBoot() bool {
+	if v == nil || (v.Move != gueststatus.Restarted && !v.Booting) {
+		return false
+	}
+	return v.Open() || v.Result == gueststatus.ResultFails
+}
 
 // Outcome returns the verification's present result.
 func (v *Verification) Outcome() VerificationResult {
@@ -223,6 +234,7 @@ func (s *State) verifyMigration(vm *VM, c MoveVM) {
 	v := Verification{Epoch: c.Epoch + 1, Move: gueststatus.Migrated, From: vm.Owner, Host: c.Host, BegunAt: c.At}
 	v.ByHand = !byHaven
 	cut, last := vm.CurrentCutOff(), vm.CurrentVerification()
+	v.Booting = last.awaitsBoot() && vm.Baseline.InUse()
 	if last.Open() || (cut != nil && last != nil && last.Result == gueststatus.ResultCutOff) {
 		v.Earlier = last.Earlier
 		v.Incident = last.Incident

@@ -97,6 +97,25 @@ func TestMoveBeforeTheResultKeepsTheBaseline(t *testing.T) {
 	}
 }
 
+func TestGuestThatMigratesBeforeItHasBootedKeepsTheTimeToBoot(t *testing.T) {
+	restarted := restartedOnB(GuestStatusLevel, inUse(1))
+	for name, tt := range map[string]struct {
+		before  []Command
+		booting bool
+	}{
+		"no result yet":   {restarted, true},
+		"it is stuck":     {with(restarted, guestIs(2, gueststatus.ResultFails)), true},
+		"it works":        {with(restarted, guestIs(2, gueststatus.ResultWorks)), false},
+		"it is cut off":   {with(restarted, guestIs(2, gueststatus.ResultCutOff)), false},
+		"it had no flows": {restartedOnB(GuestStatusLevel), false},
+	} {
+		s := build(t, with(tt.before, migrated(1, 2, "b", "c", forMaintenance)...)...)
+		if got := s.VMs[vm1].CurrentVerification().Booting; got != tt.booting {
+			t.Errorf("%s: booting is %t", name, got)
+		}
+	}
+}
+
 func TestWhichArrivalsAreVerified(t *testing.T) {
 	byHand := MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1", Absent: []Absence{not("a", "a1"), not("c", "c1")}, At: stamp}
 	live := byHand

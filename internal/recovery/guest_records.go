@@ -26,6 +26,9 @@ func GuestRecord(s *ledger.State, id haven.VMID, asker HostBoot, in *Input, cfg 
 	r.NetworkDown = len(LostNetworks(s, vm, in, cfg)) > 0
 	if v := vm.CurrentVerification(); v != nil {
 		r.Move = v.Move
+		if v.Booting {
+			r.Move = gueststatus.Restarted
+		}
 		r.Outcome = gueststatus.Outcome{Result: v.Result, Detail: v.Detail, Path: v.Path}
 	}
 	return r

@@ -57,6 +57,9 @@ func TestGuestRecord(t *testing.T) {
 			Epoch: 3, Baseline: baseline, Move: gueststatus.Migrated,
 			Outcome: gueststatus.Outcome{Result: gueststatus.ResultCutOff, Detail: "why", Path: path},
 		}},
+		{"it migrated while it booted", func(c *senderCase, _ *Config) {
+			c.vm.Verification = &ledger.Verification{Epoch: 3, Move: gueststatus.Migrated, Booting: true}
+		}, gueststatus.Record{Epoch: 3, Baseline: baseline, Move: gueststatus.Restarted}},
 		{
 			"exempt by its definition", func(c *senderCase, _ *Config) { c.vm.Facts.Policy = ignore },
 			gueststatus.Record{Exempt: true, Epoch: 3, Baseline: baseline},
