@@ -23,6 +23,8 @@ type device struct {
 	master int
 	// parent is the index of the device that a macvtap is on, or 0 if that is in another network namespace.
 	parent int
+	// hasReceived is set if it has counted a received frame. A tap receives what its guest sends.
+	hasReceived bool
 	// filtersVLANs and hasUplink are valid for a bridge. Any port that is not a tap counts as an uplink.
 	filtersVLANs bool
 	hasUplink    bool
@@ -88,6 +90,8 @@ func parseDevice(message []byte) *device {
 			d.master = number(value)
 		case unix.IFLA_LINK:
 			d.parent = number(value)
+		case unix.IFLA_STATS: // It begins with rx_packets.
+			d.hasReceived = number(value) != 0
 		case unix.IFLA_LINK_NETNSID:
 			parentIsElsewhere = true
 		case unix.IFLA_LINKINFO:

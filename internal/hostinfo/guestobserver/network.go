@@ -140,6 +140,7 @@ func (r *round) sampleInterface(ctx context.Context, id haven.VMID, vm libvirt.V
 		watch.setRouted(routed)
 		r.next[key] = watch
 	case r.canWatch && ctx.Err() == nil:
+		sampled.SentEarlier = tap.kind == kindTap && tap.hasReceived
 		r.startWatch(key, tap, routed)
 	}
 	return sampled

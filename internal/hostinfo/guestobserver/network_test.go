@@ -141,6 +141,19 @@ func TestOnlyFramesFromBeyondTheHostCount(t *testing.T) {
 	h.expectTraffic("from a VM that has left", "web", "IPv4 from "+neighbourMAC)
 }
 
+func TestFrameFromBeforeTheWatchIsNoticed(t *testing.T) {
+	h, guest, cable := newBridgedHost(t)
+	h.send(cable, frame(clientMAC, broadcastMAC, arp))
+	if h.sample("web").SentEarlier {
+		t.Error("a frame to the guest counts as one from it")
+	}
+	h.network.sample(t.Context(), nil, nil)
+	h.send(guest, frame(guestMAC, broadcastMAC, arp))
+	if !h.sample("web").SentEarlier {
+		t.Error("the guest's frame is not noticed")
+	}
+}
+
 func TestWatchFollowsTheTap(t *testing.T) {
 	h, _, cable := newBridgedHost(t)
 	sockets := func() int {

@@ -34,6 +34,8 @@ type Interface struct {
 	// Watched is set if its frames were observed since the previous sample. Traffic is valid only then.
 	Watched bool
 	Traffic Traffic
+	// SentEarlier is set in the sample that begins the watch, if the device has counted a frame from the VM before.
+	SentEarlier bool
 	// HostMACs are the addresses of this host's own devices, whose frames are not from beyond the host. A guest's former
 	// peer is among them if the guest has moved to that peer. It is empty if the host routes for this interface, because
 	// those frames then count. It is sorted, and must not be modified.

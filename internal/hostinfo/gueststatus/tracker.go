@@ -149,6 +149,9 @@ func (t *Tracker) observe(now time.Time, in Input) {
 	if in.Sample.Resets > 0 {
 		t.reboot()
 	}
+	if slices.ContainsFunc(in.Sample.Interfaces, func(seen Interface) bool { return seen.SentEarlier }) {
+		t.boot.missedFrames = true
+	}
 	if in.Activity == Paused {
 		return
 	}

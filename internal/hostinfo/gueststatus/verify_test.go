@@ -11,6 +11,7 @@ func TestVerification(t *testing.T) {
 	dualStack := all(pinged, talks(IPv6, router))
 	boots := atSeconds([]int{20, 25}, broadcasts)
 	onHost := func(_ time.Duration, in *Input) { in.Sample.Interfaces[0].HostMACs = []string{laptop} }
+	bootsFast := func(at time.Duration, in *Input) { in.Sample.Interfaces[0].SentEarlier = at == SampleInterval }
 	for _, tc := range []struct {
 		name   string
 		before event
@@ -63,6 +64,7 @@ func TestVerification(t *testing.T) {
 		{"a quiet guest restarts", boots, Restarted, boots, ResultCannotTell, Path{}, 20 * second, "no steady traffic"},
 		{"a quiet guest never sends", boots, Restarted, all(), ResultFails, Path{}, 605 * second, "firmware"},
 		{"a quiet guest boots unwatched", boots, Restarted, all(boots, atSeconds([]int{20, 25}, unwatched)), ResultCannotTell, Path{}, 615 * second, "10 min"},
+		{"a quiet guest boots before the first sample", boots, Restarted, bootsFast, ResultCannotTell, Path{}, 605 * second, "10 min"},
 		{"a guest that has never sent restarts", all(), Restarted, all(), ResultCannotTell, Path{}, 5 * second, "no steady traffic"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
