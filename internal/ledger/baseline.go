@@ -27,7 +27,7 @@ func (RecordBaseline) kind() string { return "record-baseline" }
 func (RecordBaseline) since() int   { return GuestStatusLevel }
 
 func (c RecordBaseline) apply(s *State, _ Position) error {
-	vm := s.VMs[c.VM]
+	vm := s.RecordOf(c.VM)
 	switch {
 	case vm == nil || vm.Epoch != c.Epoch || !vm.Runs():
 		return reject("VM %s does not run in epoch %d", c.VM, c.Epoch)
@@ -81,5 +81,5 @@ func ValidPath(p gueststatus.Path) bool {
 	return n.Name != "" && fits && slices.Contains([]gueststatus.Family{"", gueststatus.IPv4, gueststatus.IPv6}, p.Family)
 }
 
-// forgetFlows drops the traffic of a guest that is stopped or no longer followed. Its clients may go away meanwhile.
+// forgetFlows drops the traffic of a guest that has stopped, or has moved unseen. Its clients may go away meanwhile.
 func (vm *VM) forgetFlows() { vm.Baseline.Flows = nil }

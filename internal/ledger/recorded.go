@@ -66,6 +66,9 @@ func (c RecordVM) apply(s *State, _ Position) error {
 	if vm.Owner != c.Host || !c.Facts.Needs.FirmwareState {
 		vm.Firmware = FirmwareCopy{}
 	}
+	if c.Stopped || vm.OwnerBoot != c.Boot {
+		vm.forgetFlows()
+	}
 	vm.Name = c.Name
 	vm.MemoryMiB, vm.VCPUs = c.MemoryMiB, c.VCPUs
 	vm.Definition, vm.Facts = c.Definition, c.Facts
@@ -143,7 +146,6 @@ func (s *State) keepAsRecorded(vm *VM) {
 	if vm.LastHost == vm.Owner {
 		kept.Firmware = vm.Firmware
 	}
-	kept.forgetFlows() // Nothing keeps them up to date, and they would be expected after its next migration.
 	s.addRecorded(kept)
 }
 

@@ -238,13 +238,23 @@ func TestStoppedGuestLosesOnlyItsFlows(t *testing.T) {
 	}
 }
 
-func TestUntrackedGuestLosesItsFlows(t *testing.T) {
-	track, traffic := protect(vm2, "a", "a1"), inUse(1)
+func TestRecordedGuestKeepsItsFlowsWhileItRuns(t *testing.T) {
+	stopped, track := recordOn("a"), protect(vm1, "a", "a1")
+	stopped.Stopped = true
 	track.Unprotected = true
-	traffic.VM = vm2
-	s := build(t, threeAtLevel(Newest, track, traffic, UnprotectVM{VM: vm2, Epoch: 1, Host: "a", Boot: "a1"}, track)...)
-	if b := s.VMs[vm2].Baseline; b.InUse() || !b.Sends {
-		t.Errorf("it is tracked again with %+v", b)
+	for name, tt := range map[string]struct {
+		then  []Command
+		inUse bool
+	}{
+		"read again":            {[]Command{recordOn("a")}, true},
+		"tracked for a while":   {[]Command{track, UnprotectVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1"}}, true},
+		"stopped":               {[]Command{stopped}, false},
+		"found on another host": {[]Command{recordOn("b")}, false},
+	} {
+		s := build(t, with(with(withRecorded(), inUse(1)), tt.then...)...)
+		if b := s.Recorded[vm1].Baseline; b.InUse() != tt.inUse || !b.Sends {
+			t.Errorf("%s: %+v", name, b)
+		}
 	}
 }
 

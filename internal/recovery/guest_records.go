@@ -13,7 +13,7 @@ import (
 // GuestRecord returns what a host needs to know about one of its active VMs in order to evaluate the guest. The ledger
 // need not have the VM.
 func GuestRecord(s *ledger.State, id haven.VMID, asker HostBoot, in *Input, cfg *Config) gueststatus.Record {
-	vm := s.VMs[id]
+	vm := s.RecordOf(id)
 	if vm == nil {
 		vm = &ledger.VM{ID: id}
 	}

@@ -68,6 +68,11 @@ func TestGuestRecord(t *testing.T) {
 			clear(c.s.VMs)
 			c.s.Overrides = map[haven.VMID]*ledger.Override{"client": {Policy: ignore}}
 		}, gueststatus.Record{Exempt: true}},
+		{"unprotected, and exempt by its definition", func(c *senderCase, _ *Config) {
+			clear(c.s.VMs)
+			c.vm.Facts.Policy = ignore
+			c.s.Recorded = map[haven.VMID]*ledger.VM{"client": c.vm}
+		}, gueststatus.Record{Exempt: true, Epoch: 3, Baseline: baseline}},
 		{"unprotected, and exempt by the setting", func(c *senderCase, cfg *Config) {
 			clear(c.s.VMs)
 			cfg.NetworkLost = haven.NetworkLostIgnore

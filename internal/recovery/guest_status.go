@@ -36,7 +36,7 @@ func GuestStatus(s *ledger.State, id haven.VMID, host haven.HostID, in *Input, c
 	if slices.Contains(view.HungGuests, id) {
 		return notWorking(gueststatus.GuestHung, hungGuestDetail)
 	}
-	if networkPolicy(s, cmp.Or(vm, &ledger.VM{ID: id}), cfg) == haven.NetworkLostIgnore {
+	if networkPolicy(s, cmp.Or(s.RecordOf(id), &ledger.VM{ID: id}), cfg) == haven.NetworkLostIgnore {
 		return gueststatus.Status{Detail: "its network_lost policy is ignore"}
 	}
 	report, found := view.GuestReport(id)

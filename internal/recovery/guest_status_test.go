@@ -58,6 +58,11 @@ func (g *guestSite) panicRepeatedly() {
 func TestGuestStatusHasOneReason(t *testing.T) {
 	ignore := haven.Policy{NetworkLost: haven.NetworkLostIgnore}
 	failDisk := func(g *guestSite) { g.view.DiskFaults = []haven.DiskFault{{VM: "db"}} }
+	recordAsExempt := func(g *guestSite) {
+		clear(g.s.VMs)
+		g.db.Facts.Policy = ignore
+		g.s.Recorded = map[haven.VMID]*ledger.VM{"db": g.db}
+	}
 	testStorage := func(met haven.Tri) func(*guestSite) {
 		return func(g *guestSite) {
 			g.db.Facts.Needs.Writes = []haven.WritableDisk{{Name: "/a"}}
@@ -74,6 +79,7 @@ func TestGuestStatusHasOneReason(t *testing.T) {
 		"a stale copy":              {func(g *guestSite) { g.db.Owner = "b" }, "unknown "},
 		"not in the ledger":         {func(g *guestSite) { clear(g.s.VMs) }, "not-working resets"},
 		"exempt":                    {func(g *guestSite) { g.override(ignore, g.now) }, "unknown "},
+		"unprotected and exempt":    {recordAsExempt, "unknown "},
 		"exempt, with a bad disk":   {func(g *guestSite) { g.override(ignore, g.now); failDisk(g) }, "not-working storage-down"},
 		"a failed storage test":     {testStorage(haven.No), "not-working storage-down"},
 		"a storage test is overdue": {testStorage(haven.Unknown), "not-working resets"},

@@ -61,7 +61,8 @@ func (gv *guestVerifier) step(s *ledger.State) {
 		return
 	}
 	maps.DeleteFunc(gv.guests, func(id haven.VMID, p *guestProgress) bool {
-		return s.VMs[id] == nil || s.VMs[id].Epoch != p.epoch
+		vm := s.RecordOf(id)
+		return vm == nil || vm.Epoch != p.epoch
 	})
 	// Actions begin only after the commit, so a commit of its own would delay them.
 	delaysActions := len(gv.out.Actions) > 0 && len(gv.out.Commands) == 0
@@ -224,16 +225,11 @@ func changesLedger(record ledger.RecordGuest, v *ledger.Verification, cut *ledge
 // recordBaselines stores the baselines that have changed. Those that were stored longest ago come first.
 func (gv *guestVerifier) recordBaselines(s *ledger.State) {
 	var due []ledger.RecordBaseline
-	for _, id := range gv.vmIDs {
-		vm := s.VMs[id]
-		record, differs := nextBaseline(s, vm, &gv.in)
-		if !differs {
-			continue
-		}
-		tooSoon := gv.now.Sub(gv.progressOf(vm).baselineAt) < baselineEvery
-		gainsFlows := len(record.Baseline.Flows) > len(vm.Baseline.Flows) // It cannot do that often without losing some.
-		if gainsFlows || !tooSoon {
-			due = append(due, record)
+	for _, vms := range []map[haven.VMID]*ledger.VM{s.VMs, s.Recorded} {
+		for _, vm := range vms {
+			if record, isDue := gv.dueBaseline(s, vm); isDue {
+				due = append(due, record)
+			}
 		}
 	}
 	slices.SortFunc(due, func(a, b ledger.RecordBaseline) int {
@@ -243,6 +239,20 @@ func (gv *guestVerifier) recordBaselines(s *ledger.State) {
 		gv.guests[record.VM].baselineAt = gv.now
 		gv.propose(record)
 	}
+}
+
+// dueBaseline returns a guest's next baseline, and whether it is to be stored now.
+func (gv *guestVerifier) dueBaseline(s *ledger.State, vm *ledger.VM) (_ ledger.RecordBaseline, isDue bool) {
+	if !vm.Runs() {
+		return ledger.RecordBaseline{}, false
+	}
+	record, differs := nextBaseline(s, vm, &gv.in)
+	if !differs {
+		return record, false
+	}
+	tooSoon := gv.now.Sub(gv.progressOf(vm).baselineAt) < baselineEvery
+	gainsFlows := len(record.Baseline.Flows) > len(vm.Baseline.Flows) // It cannot do that often without losing some.
+	return record, gainsFlows || !tooSoon
 }
 
 // nextBaseline returns the baseline that a guest's host reports, and whether it is to replace the ledger's.
@@ -258,15 +268,16 @@ func nextBaseline(s *ledger.State, vm *ledger.VM, in *Input) (_ ledger.RecordBas
 	return ledger.RecordBaseline{VM: vm.ID, Epoch: vm.Epoch, Baseline: baseline}, !baseline.Equal(vm.Baseline)
 }
 
-// awaitsBaseline reports whether the migration of an unprotected VM with traffic waits for its baseline. The ledger
-// has only just got the VM, and its host reports a baseline once it has learnt that.
+// awaitsBaseline reports whether the migration of an unprotected VM with traffic waits for its latest baseline. The
+// VM may have got a new epoch when it became tracked, and its host's baseline counts once the host has learnt that.
 func (mg *migrator) awaitsBaseline(s *ledger.State, vm *ledger.VM) bool {
 	const patience = 3 * gueststatus.SampleInterval
 	if s.Level < ledger.GuestStatusLevel || !vm.Unprotected {
 		return false
 	}
 	report, _ := mg.in.Hosts[vm.Owner].GuestReport(vm.ID)
-	return len(report.Reached) > 0 && report.Epoch != vm.Epoch && mg.now.Sub(mg.inventories.phaseSince(vm.ID)) < patience
+	hasTraffic := len(report.Reached) > 0 || vm.Baseline.InUse()
+	return hasTraffic && report.Epoch != vm.Epoch && mg.now.Sub(mg.inventories.phaseSince(vm.ID)) < patience
 }
 
 // clearMarks ends the marks about paths that work again, and about networks that no VM uses.

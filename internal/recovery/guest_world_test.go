@@ -52,7 +52,7 @@ func (w *world) guestReport(h *host, id haven.VMID) gueststatus.Report {
 	if reached {
 		report.Status.State, report.Reached = gueststatus.Working, []gueststatus.Path{guestLAN}
 	}
-	vm := w.state.VMs[id]
+	vm := w.state.RecordOf(id)
 	if vm == nil || !vm.Runs() || vm.Owner != h.id {
 		return report
 	}

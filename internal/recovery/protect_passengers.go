@@ -59,10 +59,25 @@ func (pr *protector) stepTracked(s *ledger.State) {
 		}
 		if !pr.hasPlannedWork(s, vm) && !pr.awaitsHistory(vm) && pr.ownerKnownToAll(s, vm) {
 			pr.untrackIfIdle(s, vm, rested[id])
-		} else if vm.Autostart && !vm.MigrationUnresolved() && !drainsUnprotected(s.Hosts[vm.Owner]) {
+		} else if vm.Autostart && !hasWorkUnderWay(s, vm) {
 			pr.remindAutostart(s, vm, lingers[id])
 		}
 	}
+}
+
+// hasWorkUnderWay reports whether a tracked VM is in a migration, a verification or the draining of its host.
+func hasWorkUnderWay(s *ledger.State, vm *ledger.VM) bool {
+	return vm.MigrationUnresolved() || vm.CurrentVerification().Open() || drainsUnprotected(s.Hosts[vm.Owner])
+}
+
+// awaitsGuest reports whether a tracked VM's guest is cut off, or has yet to show that it works after its move or start.
+// Its host would stop reporting that if the VM were no longer tracked.
+func (pr *protector) awaitsGuest(vm *ledger.VM) bool {
+	if vm.AwaitsTraffic() || vm.CurrentCutOff() != nil {
+		return true
+	}
+	_, isWatched := pr.in.Hosts[vm.Owner].GuestReport(vm.ID)
+	return isWatched && mayChange(vm.CurrentVerification())
 }
 
 // awaitsHistory reports whether a tracked VM's new host is still restoring its snapshot metadata, which is deleted
@@ -101,8 +116,8 @@ func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
 	switch planned := pr.hasPlannedWork(s, vm); {
 	case planned && vm.MoveRequest != nil:
 		return "for the migration that an operator asked for"
-	case vm.AwaitsTraffic() || vm.CurrentCutOff() != nil:
-		return "for traffic to reach its guest"
+	case planned && pr.awaitsGuest(vm):
+		return "for its guest to work"
 	case planned && vm.ReturnTo != nil:
 		return "to go back to " + string(vm.ReturnTo.Host)
 	case vm.Runs() && vm.Migration != nil && vm.Migration.From != vm.Owner:
@@ -143,7 +158,7 @@ func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 		return true
 	case !vm.Runs(): // The remaining work is live migration.
 		return false
-	case vm.MoveRequest != nil, vm.AwaitsTraffic(), vm.CurrentCutOff() != nil:
+	case vm.MoveRequest != nil, pr.awaitsGuest(vm):
 		return true
 	case vm.ReturnTo != nil: // It is to return, unless Haven has given that up.
 		back := ledger.MigrationRequest{Cause: ledger.MoveBack, Since: vm.ReturnTo.At}

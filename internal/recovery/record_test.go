@@ -195,6 +195,35 @@ func TestRecordedVMStartsElsewhereAndItsLeftoverIsSetAside(t *testing.T) {
 	}
 }
 
+func TestStartedRecordedVMStaysTrackedUntilItsGuestWorks(t *testing.T) {
+	for fault, hasClient := range map[string]bool{"undecided": false, "hangs": true} {
+		t.Run(fault, func(t *testing.T) {
+			w := newRecordingWorld(t)
+			id := w.addVM("lab", w.a, 512)
+			guests := w.guestTraffic()
+			guests.hasClient[id] = hasClient
+			w.run(30 * time.Second)
+			if b := w.state.Recorded[id].Baseline; !b.Sends || b.InUse() != hasClient {
+				t.Fatalf("its baseline is %+v", b)
+			}
+
+			guests.faults["b"], guests.faults["c"] = fault, fault
+			w.kill("a")
+			w.operatorStarts(id)
+			w.run(2 * time.Minute)
+			if vm := w.state.VMs[id]; vm == nil || !mayChange(vm.CurrentVerification()) {
+				t.Fatalf("it is not being verified: %+v", w.state.RecordOf(id))
+			}
+
+			clear(guests.faults)
+			w.run(time.Minute)
+			if w.state.Recorded[id] == nil {
+				t.Errorf("it is still tracked: %+v", w.state.VMs[id])
+			}
+		})
+	}
+}
+
 // P1: the order waits for a host that may have started the VM by hand.
 func TestRequestedStartWaitsForEveryHost(t *testing.T) {
 	w := newRecordingWorld(t)

@@ -51,7 +51,7 @@ func TestDefinitionsSurviveTheirHost(t *testing.T) {
 	s.once(2, vm)
 	now := s.vm(time.Minute, vm, "to run unprotected", func(v client.VM) bool { return v.State == haven.VMRunning && !v.Protected })
 	home := s.lab.Hosts()[slices.IndexFunc(s.lab.Hosts(), func(h *lab.Host) bool { return h.Name == string(now.Owner) })]
-	s.eventually(time.Minute, "its autostart on its new host", func() bool { return !autostartOff.MatchString(s.virsh(home, "dominfo", "lab")) })
+	s.eventually(3*time.Minute, "its autostart on its new host", func() bool { return !autostartOff.MatchString(s.virsh(home, "dominfo", "lab")) })
 	if state := s.virsh(master, "domstate", "template"); state != "shut off" {
 		t.Errorf("the template is %s", state)
 	}

@@ -59,9 +59,7 @@ func TestEveryDefinitionSurvivesItsHost(t *testing.T) {
 			l.Sleep(time.Minute)
 			l.expect("haven vms {vm} -o json", cli.ExitOK, `"protected": ?false`)
 			home := l.Host(l.World.RunsOn(l.vm())[0])
-			if !l.infoOn(home).Autostart {
-				l.Broken("its autostart is lost")
-			}
+			l.poll("its autostart", 12*time.Minute, func() bool { return l.infoOn(home).Autostart })
 
 			l.h.PowerOn()
 			l.Sleep(vms.DeferStartsFor + time.Minute)
