@@ -29,13 +29,17 @@ func CheckUninstall(configPath string) error {
 	if err != nil {
 		return fmt.Errorf("cannot read the list of VMs whose autostart Haven manages: %w; run 'haven reset' before you remove the package", err)
 	}
-	var names []string
+	var names, deferred []string
 	for _, was := range all {
 		if was.Here && !was.Recorded {
 			names = append(names, was.Name)
 		}
+		if was.Deferred && was.Autostart {
+			deferred = append(deferred, was.Name)
+		}
 	}
 	slices.Sort(names)
+	slices.Sort(deferred)
 	protects := "the cluster protects VMs on this host: " + plain.JoinAtMost(names, 10)
 	settings := joinedSettings(configPath, dataDir)
 	switch hasPeers := len(settings.Hosts()) > 1; {
@@ -45,6 +49,9 @@ func CheckUninstall(configPath string) error {
 		return fmt.Errorf("this host is still a member of cluster %s\nRun 'haven reset' to leave the cluster. Then remove the package.\n%s", settings["cluster"], endClusterAdvice)
 	case len(names) > 0:
 		return fmt.Errorf("%s\nRun 'haven reset' to hand them back to libvirt; they keep running. Then remove the package", protects)
+	case len(deferred) > 0:
+		return fmt.Errorf("the boot gate has switched off the autostart of these VMs: %s\nRun 'haven reset', and follow its advice. Then remove the package",
+			plain.JoinAtMost(deferred, 10))
 	}
 	return checkGateRemovable()
 }

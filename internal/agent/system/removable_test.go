@@ -54,3 +54,23 @@ func TestUninstallIsRefusedWhileHostIsNeeded(t *testing.T) {
 		}
 	}
 }
+
+// P12: without the package, nothing would restore the autostart of a VM whose start is deferred.
+func TestUninstallIsRefusedWhileAnAutostartIsDeferred(t *testing.T) {
+	for _, deferred := range []bool{false, true} {
+		dir := t.TempDir()
+		path, store := filepath.Join(dir, "haven.yaml"), vms.AutostartFile(filepath.Join(dir, vms.AutostartFileName))
+		record := vms.AutostartRecord{Name: "lab", Here: true, Recorded: true, Deferred: deferred, Autostart: deferred}
+		err := errors.Join(
+			os.WriteFile(path, []byte("data_dir: "+dir), 0o600),
+			store.Save(map[haven.VMID]vms.AutostartRecord{gateVM1: record}),
+		)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = CheckUninstall(path)
+		if strings.Contains(fmt.Sprint(err), "autostart of these VMs: lab") != deferred || (err != nil) != deferred {
+			t.Errorf("deferred=%t: got %v", deferred, err)
+		}
+	}
+}
