@@ -23,7 +23,7 @@ const LISTS = {
     const [name, rule, strength] = text.split("/");
     return { name, rule, strength };
   }],
-  start_after: ["Starts after", "db-1/tcp:5432/300", (a) => [a.vm, a.ready, a.timeout_s].filter(Boolean).join("/"), (text) => {
+  start_after: ["Starts after", "db-1/delay:60", (a) => [a.vm, a.ready, a.timeout_s].filter(Boolean).join("/"), (text) => {
     const [vm, ready, timeout] = text.split("/");
     return { vm, ready, timeout_s: timeout ? Number(timeout) : undefined };
   }],

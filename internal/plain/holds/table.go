@@ -15,7 +15,7 @@ var table = map[string]Row{
 		Title: "automatic recovery is turned off", VMTitle: "the VM has the priority off",
 		EndedBy:   "the host's return, or a fence device or 'haven fence confirm' confirming that it is off",
 		Advice:    Advice{details, showHost},
-		ForVM:     Advice{"Haven is configured not to restart {vm}. If it should run, start it with", "haven vm start {vm}"},
+		ForVM:     Advice{"Haven is configured not to restart {vm}. To have it restart on one host only, set its allowed_hosts, and give it another priority. If it should run now, start it with", "haven vm start {vm}"},
 		Predicted: PredictedProblem{"fencing-off", "fencing.action is none or blink, so a hung host is not powered off", "Set fencing.action to off or reboot, with 'haven config set' or in every haven.yaml"},
 		Manual:    Manual{"Host, VM", "`fencing.action` is `none` or `blink`, the host is a witness or in maintenance, or the VM's priority is `off`.", "Host: if it is off, confirm it. VM: `haven vm start`, if it should run."},
 	},

@@ -105,6 +105,14 @@ func vmAdvice() []adviceCase {
 			name: "given up", shows: []any{haven.HoldNeedsOperator}, slow: true,
 			fault: func(d *desk) { refuseStarts(d, errors.New("never")); d.Crash(d.h.N()); d.Sleep(23 * time.Minute) }, repair: func(d *desk) { refuseStarts(d, nil) }, run: "haven vm retry {vm}",
 		},
+		{
+			name: "priority off", shows: []any{haven.HoldActionNone}, run: "haven vm start {vm}",
+			fault: func(d *desk) {
+				d.expect("haven vm set {vm} priority=off", 0)
+				d.h.PowerOff(false)
+				d.Sleep(time.Minute)
+			},
+		},
 		{name: "I/O error", shows: []any{haven.HoldIOError}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "io-error") }, run: "virsh resume {vm}"},
 		{
 			name: "I/O error and a new mount", shows: []any{haven.HoldIOError}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "io-error") },
