@@ -23,6 +23,8 @@ const (
 	// agentSilentAfter is when the master turns to a host's helper. It leaves time to open the gate before a lease
 	// expires, and is longer than a restart of the agent.
 	agentSilentAfter = 3 * time.Second
+	// agentCatchesUp is how much later than its helper an agent may answer after their whole host has stalled.
+	agentCatchesUp = 500 * time.Millisecond
 )
 
 // HelperLeaseEnd tells a host's helper which storage leases the ledger has ended or revoked.
@@ -88,7 +90,6 @@ func (fc *Fencer) RunLeases(ctx context.Context, term *consensus.Leadership) {
 
 func (fc *Fencer) silentHosts() (all []silentHost) {
 	wanted := fc.d.Config.Current().Fencing.Lease
-	silentSince := time.Now().Add(-agentSilentAfter)
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
 			mayHaveLease := wanted || h.Lease.Held.Exists() || h.Lease.Ended > 0
@@ -96,7 +97,7 @@ func (fc *Fencer) silentHosts() (all []silentHost) {
 			if !mayHaveLease || h.Role == haven.RoleWitness || over {
 				continue
 			}
-			if rep := fc.d.Evidence.ReportOf(id); rep != nil && rep.At.After(silentSince) {
+			if fc.agentReports(id) {
 				continue
 			}
 			silent := silentHost{id: id, boot: h.Boot, lease: h.Lease, proved: h.HasProof()}
@@ -109,6 +110,11 @@ func (fc *Fencer) silentHosts() (all []silentHost) {
 	})
 	slices.SortFunc(all, func(a, b silentHost) int { return cmp.Compare(a.id, b.id) })
 	return all
+}
+
+func (fc *Fencer) agentReports(host haven.HostID) bool {
+	rep := fc.d.Evidence.ReportOf(host)
+	return rep != nil && time.Since(rep.At) < agentSilentAfter
 }
 
 func (fc *Fencer) probeAddresses(ctx context.Context, h silentHost) leaseProbe {
@@ -126,6 +132,9 @@ func (fc *Fencer) endLeaseThroughHelper(ctx context.Context, h silentHost) {
 	reply, ok := fc.tellHelper(ctx, h, h.lease.Ended)
 	end := ledger.EndLease{Host: h.id, Boot: h.boot, Serial: max(reply.InForce, h.lease.Held.Serial)}
 	if !ok || h.lease.Revoked() || end.Serial == 0 {
+		return
+	}
+	if !sleep.For(ctx, agentCatchesUp) || fc.agentReports(h.id) { // A host that was only busy keeps its lease.
 		return
 	}
 	errs, err := fc.d.Consensus.Commit(ctx, end)
