@@ -67,7 +67,8 @@ func (s *site) guestAlarms(g *lab.Guest) (count int) {
 		log, err := os.ReadFile(filepath.Join(h.LogDir, "havend.log"))
 		s.ok(err)
 		for line := range bytes.Lines(log) {
-			if bytes.Contains(line, []byte("msg=notice kind="+recovery.KindGuestFails+" ")) && bytes.Contains(line, []byte(g.Name+" on ")) {
+			isAlarm := bytes.Contains(line, []byte(" kind="+recovery.KindGuestFails+" "))
+			if isAlarm && bytes.Contains(line, []byte(g.Name+" on ")) {
 				count++
 			}
 		}
