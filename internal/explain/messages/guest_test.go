@@ -18,7 +18,7 @@ func TestGuestThatHavenMovesCallsAPersonOnlyIfThatFails(t *testing.T) {
 	s.show(ofGuest(client.TopicVMGuest, "db", client.SeverityCritical), ofGuest(client.TopicVMGuest, "web", client.SeverityCritical))
 	first := s.expect(time.Minute, "critical vm-not-working")
 	s.show()
-	last := s.expect(6*time.Minute, "info vm-not-working-over")
+	last := s.expect(150*time.Second, "info vm-not-working-over")
 	if first[0].Thread() != last[0].Thread() {
 		t.Errorf("the end is in another conversation: %+v", last)
 	}
@@ -31,7 +31,7 @@ func TestGuestThatResetsOnAndOffSendsOneWarning(t *testing.T) {
 	s.expect(time.Minute, "warning vm-not-working")
 	for range 30 {
 		s.show()
-		s.expect(2 * time.Minute)
+		s.expect(100 * time.Second)
 		s.c = New(s.records) // a new master
 		s.show(resets)
 		s.expect(2 * time.Minute)

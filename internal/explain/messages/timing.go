@@ -82,7 +82,7 @@ func rulesFor(topic client.Topic) rules {
 		client.TopicPlanned:     {begins: notify.KindRollPaused, ends: kindHoldOver},
 		client.TopicVMStops:     {begins: "vm-ended"}, // Its messages already say that the VM runs again.
 		client.TopicVMDisks:     {begins: "vm-disk-errors", ends: "vm-disk-errors-over", endsAfter: 5 * time.Minute},
-		client.TopicVMGuest:     {begins: "vm-not-working", ends: kindGuestWorks, endsAfter: 5 * time.Minute},
+		client.TopicVMGuest:     {begins: "vm-not-working", ends: kindGuestWorks, endsAfter: 2 * time.Minute},
 		client.TopicVMNetwork:   {begins: "vm-network-lost", ends: kindNetworkBack},
 		client.TopicReadiness:   risk(notify.KindNotReady, notify.KindReady),
 		client.TopicFenceDevice: risk(notify.KindDeviceBad, notify.KindDeviceGood),
