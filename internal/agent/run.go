@@ -44,7 +44,6 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.runMembershipParts(part)
 	if a.d.Hypervisor != nil {
 		a.runVMParts(part)
-		part("deferred starts", infallible(a.vms.Definitions.RunDeferredStarts))
 	}
 	a.runFencingParts(part)
 	part("departures", infallible(a.vmWatcher.RestoreDepartures(a.d.Departures, a.log)))
@@ -165,6 +164,7 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 	part("libvirt", infallible(a.hyp.Libvirt.Run))
 	part("orders", infallible(a.vms.Orders.AfterUnfencing(a.d.Unfencer, a.executor.Run)))
 	part("starts", infallible(a.vms.Orders.RunStartWatch))
+	part("deferred starts", infallible(a.vms.Definitions.RunDeferredStarts))
 	part("migrations away", infallible(a.vms.Migrations.RunSource))
 	part("responses", infallible(a.vms.Responses.Run))
 	part("host capabilities", infallible(a.inventory.Run))

@@ -105,7 +105,19 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		ack.LeaveRunning = vms.WhyKeepVMsRunning(s, r.Host)
 	})
 	sv.reconciler.Revoked.record(r.Identity, ack.Lease, time.Now())
-	if ack.ProtectedSHA = sv.d.Evidence.ProtectedFingerprint(r.Host, ack.Protected); ack.ProtectedSHA == r.ProtectedSHA {
+	sv.omitKnownLists(&ack, r)
+	if news {
+		sv.d.Detector.Wake()
+	}
+	ack.LeadershipCheckAge = sv.d.Consensus.VerifiedAge(term)
+	sv.d.Detector.Watchdogs.RecordAnswer(r.Host, r.Boot, time.Now()) // must precede sending the response
+	return ack, nil
+}
+
+// omitKnownLists adds the digests of an answer's lists of VMs, and leaves out the lists that the host has already.
+func (sv *Server) omitKnownLists(ack *peer.Ack, r *peer.Report) {
+	ack.ProtectedSHA = sv.d.Evidence.ProtectedFingerprint(r.Host, ack.Protected)
+	if ack.ProtectedSHA == r.ProtectedSHA {
 		ack.Protected = nil
 	}
 	if len(ack.Recorded) > 0 {
@@ -114,12 +126,6 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	if ack.RecordedSHA == r.RecordedSHA {
 		ack.Recorded = nil
 	}
-	if news {
-		sv.d.Detector.Wake()
-	}
-	ack.LeadershipCheckAge = sv.d.Consensus.VerifiedAge(term)
-	sv.d.Detector.Watchdogs.RecordAnswer(r.Host, r.Boot, time.Now()) // must precede sending the response
-	return ack, nil
 }
 
 // reject completes the answer to a report whose registration the ledger has rejected.

@@ -32,8 +32,10 @@ func guestFaultOf(reason gueststatus.Reason) guestFault {
 			"If its clients have merely stopped, a ping from another machine ends this alarm. " +
 			"To exempt the VM, set its policy network_lost to ignore."}
 	case gueststatus.SendsNone:
-		return guestFault{"silent", "has sent nothing since its restart or migration",
-			"Look at its console on %s: it may be frozen, or waiting in its firmware or boot loader."}
+		return guestFault{
+			"silent", "has sent nothing since its restart or migration",
+			"Look at its console on %s: it may be frozen, or waiting in its firmware or boot loader.",
+		}
 	case gueststatus.Crashes:
 		return guestFault{label: "keeps crashing", predicate: "keeps crashing"}
 	case gueststatus.NetworkDown:

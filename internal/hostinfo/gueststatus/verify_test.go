@@ -36,7 +36,9 @@ func TestVerification(t *testing.T) {
 		{"it only receives", pinged, Migrated, receives(IPv4, router), ResultCannotTell, Path{}, 125 * second, "sent nothing"},
 		{
 			"it only answers ARP", pinged, Migrated, all(receives(IPv4, router), every(30*second, sendsARP)),
-			ResultWorks, Path{}, 30 * second, "as before",
+			ResultWorks,
+			Path{},
+			30 * second, "as before",
 		},
 		{"a quiet guest migrates", boots, Migrated, all(), ResultCannotTell, Path{}, 5 * second, "no steady traffic"},
 		{"a quiet guest is detached", boots, Migrated, detached, ResultCutOff, Path{Network: br0}, 15 * second, "vnet3"},
@@ -51,7 +53,9 @@ func TestVerification(t *testing.T) {
 		{"its QEMU hangs", pinged, Migrated, hangs, ResultFails, Path{}, 20 * second, "QEMU"},
 		{
 			"it reboots on arrival", pinged, Migrated, all(atSeconds([]int{10}, resets), after(3*minute, pinged)),
-			ResultWorks, Path{}, 185 * second, "as before",
+			ResultWorks,
+			Path{},
+			185 * second, "as before",
 		},
 
 		{"a busy guest restarts", pinged, Restarted, all(boots, after(40*second, pinged)), ResultWorks, Path{}, 45 * second, "as before"},

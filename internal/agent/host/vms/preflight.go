@@ -122,18 +122,18 @@ func (mg *Migrations) ServePrepareMigration(ctx context.Context, from haven.Host
 
 // reserveNVRAM finds a file for the UEFI variables of an arriving VM. QEMU would overwrite that of another VM.
 func (mg *Migrations) reserveNVRAM(q peer.PrepareRequest) peer.Prepared {
-	ready := peer.Prepared{NeedCheck: haven.NeedCheck{Met: haven.Yes}}
+	ready := peer.Prepared{Met: haven.Yes}
 	i := slices.IndexFunc(q.Needs, func(n haven.Need) bool { return n.Kind == peer.NeedNVRAM })
 	if i < 0 || mg.d.Firmware.ReserveFirmwarePath(q.VM, q.Needs[i].Name) == "" {
 		return ready
 	}
 	ready.NVRAM = firmware.OwnPath(q.Needs[i].Name, q.VM)
 	if other := mg.d.Firmware.ReserveFirmwarePath(q.VM, ready.NVRAM); other != "" {
-		return peer.Prepared{NeedCheck: haven.NeedCheck{
+		return peer.Prepared{
 			Met:     haven.No,
 			Problem: fmt.Sprintf("the VM %s also keeps its UEFI variables at %s", other, ready.NVRAM),
 			Fix:     "give it another path: virsh edit " + plain.ShellQuote(other),
-		}}
+		}
 	}
 	return ready
 }

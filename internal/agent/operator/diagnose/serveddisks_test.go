@@ -88,7 +88,7 @@ func TestManyDisksOfOneServerHideNoOtherServer(t *testing.T) {
 }
 
 func servedDisk(name, server, port string) ServedDisk {
-	return ServedDisk{ServedDisk: vmneeds.ServedDisk{Name: name, Servers: []string{server}, Port: port}, VM: "db"}
+	return ServedDisk{Name: name, Servers: []string{server}, Port: port, VM: "db"}
 }
 
 // The test's process stands for QEMU.
