@@ -127,6 +127,10 @@ func (s *State) takeOverRecorded(vm *VM) {
 	if old.Owner == vm.Owner && vm.Facts.Needs.FirmwareState {
 		vm.Firmware = old.Firmware
 	}
+	vm.Baseline = old.Baseline
+	if old.OwnerBoot != vm.OwnerBoot || vm.Desired != DesiredRunning {
+		vm.forgetFlows()
+	}
 	s.dropRecorded(vm.ID)
 }
 
@@ -141,7 +145,7 @@ func (s *State) keepAsRecorded(vm *VM) {
 		Definition: vm.Definition, Facts: vm.Facts, Revision: vm.Revision, RequirementsEpoch: vm.RequirementsEpoch,
 		Unprotected: true, Autostart: vm.Autostart, Desired: vm.Desired, Phase: PhaseOwned, Epoch: vm.Epoch,
 		Owner: vm.Owner, OwnerBoot: vm.OwnerBoot, LastHost: vm.Owner,
-		LeftoverDefinitionHosts: vm.LeftoverDefinitionHosts,
+		LeftoverDefinitionHosts: vm.LeftoverDefinitionHosts, Baseline: vm.Baseline,
 	}
 	if vm.LastHost == vm.Owner {
 		kept.Firmware = vm.Firmware
