@@ -83,7 +83,9 @@ func (s *site) do(f func()) {
 	f()
 }
 
+// wait lets the watcher run. Between two calls it is idle, so a test may read the site's fields without the lock.
 func (s *site) wait(d time.Duration) {
+	s.do(func() {}) // This orders those reads before the watcher's next writes, which a sleep does not.
 	time.Sleep(d)
 	synctest.Wait()
 }
