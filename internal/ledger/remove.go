@@ -93,9 +93,11 @@ func (s *State) stoppedVMsLeftOn(host haven.HostID) (stopped []haven.VMID, err e
 	for _, id := range s.VMIDs() {
 		vm := s.VMs[id]
 		m := vm.OpenMigration()
+		shutOff := vm.Phase == PhaseOwned && vm.Desired == DesiredStopped
+		nothingStartsIt := vm.Unprotected && !vm.StartRequested
+		staysDown := vm.Phase == PhaseFreed && nothingStartsIt && m == nil
 		switch {
-		case vm.Owner == host && vm.Phase == PhaseOwned && vm.Desired == DesiredStopped,
-			vm.Owner == host && vm.Phase == PhaseFreed && vm.Unprotected && !vm.StartRequested && m == nil:
+		case vm.Owner == host && (shutOff || staysDown):
 			stopped = append(stopped, id)
 		case vm.Owner == host, m != nil && (m.From == host || m.To == host):
 			waiting = append(waiting, id)

@@ -218,7 +218,8 @@ func (s *State) check() error {
 		}
 	}
 	for id, vm := range s.Recorded {
-		if vm == nil || vm.ID != id || !vm.consistent() || s.VMs[id] != nil || s.Hosts[vm.Owner] == nil {
+		wellFormed := vm != nil && vm.ID == id && vm.consistent()
+		if !wellFormed || s.VMs[id] != nil || s.Hosts[vm.Owner] == nil {
 			return fmt.Errorf("the recorded VM %q is damaged", id)
 		}
 	}

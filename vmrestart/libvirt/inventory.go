@@ -271,7 +271,8 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 	outdated := hadEvent || redefined || liveStateChanged
 	needsRead := !ok || outdated || time.Since(def.readAt) > age
 	// While a call waits for a hung QEMU, no other can change the domain, and libvirt may not show its definition.
-	if needsRead && ok && !redefined && !liveStateChanged && monitorStuck(l, d) {
+	cachedMayServe := ok && !redefined && !liveStateChanged
+	if needsRead && cachedMayServe && monitorStuck(l, d) {
 		needsRead = false
 	}
 	if needsRead {

@@ -21,7 +21,11 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 	}
 	all := f.withOutageMerged(f.ofHosts(incidents, hosts), incidents)
 	for _, h := range st.Held {
-		if h.Of == "vm" && len(h.VMs) > 0 && !f.holdIsExplained(incidents, h.Hold.Reason) && !f.waitForMounts(h) && !f.followsFromCrashLoops(h) {
+		if h.Of != "vm" || len(h.VMs) == 0 {
+			continue
+		}
+		shownElsewhere := f.holdIsExplained(incidents, h.Hold.Reason) || f.waitForMounts(h) || f.followsFromCrashLoops(h)
+		if !shownElsewhere {
 			all = append(all, f.ofHeldVMs(h))
 		}
 	}

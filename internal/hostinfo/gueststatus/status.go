@@ -44,7 +44,12 @@ const (
 
 // SeenByHost reports whether a reason is one that a host observes. A newer host may know further ones.
 func (r Reason) SeenByHost() bool {
-	return r != "" && r != Crashes && r != NetworkDown && r != StorageDown && r != GuestHung
+	switch r {
+	case "", Crashes, NetworkDown, StorageDown, GuestHung:
+		return false
+	default:
+		return true
+	}
 }
 
 // Status is the one value that says whether a guest works. The zero value is unknown.

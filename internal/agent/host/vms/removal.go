@@ -31,7 +31,9 @@ func (df *Definitions) RestoreAutostartsAfterRemoval(ctx context.Context) {
 					continue
 				}
 			}
-			if stays || (was.Recorded && !was.Deferred) || (!listed && inv.Complete) {
+			libvirtHasAutostart := was.Recorded && !was.Deferred
+			undefined := !listed && inv.Complete
+			if stays || libvirtHasAutostart || undefined {
 				done = append(done, id)
 			}
 		}

@@ -147,7 +147,9 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 		return false, k.refuseForVMs(id, "with the priority off went down", keptOff,
 			"Start each on another host with 'haven vm start', or keep it off with 'haven vm shutdown', and repeat this command.")
 	}
-	if (h.ConfirmedOff() || h.ReleasedBy != "") && len(stopped) > 0 && !q.Drain && !q.Stopped {
+	hostIsGone := h.ConfirmedOff() || h.ReleasedBy != ""
+	movesOrForgets := q.Drain || q.Stopped
+	if hostIsGone && len(stopped) > 0 && !movesOrForgets {
 		return false, k.refuseForVMs(id, "are shut off", stopped, "Add --drain to move them, or --forget to drop them with their definitions.")
 	}
 	if q.Drain && !q.Stopped {
