@@ -13,8 +13,10 @@ import (
 const (
 	MaxPowerActs   = 256  // about a host's power
 	MaxLesserActs  = 64   // for identification lights, and separately for resets of the power-off limit
-	MaxOtherActs   = 1024 // all others that were carried out
+	MaxOtherActs   = 1024 // of each audit.Class of the others that were carried out
 	MaxRefusedActs = 256
+
+	maxActs = MaxPowerActs + 2*MaxLesserActs + 3*MaxOtherActs + MaxRefusedActs
 )
 
 // Audited actions that are not power commands.
@@ -145,7 +147,7 @@ func (s *State) addAudit(a Act) {
 	known := s.findAudit(a)
 	switch {
 	case known == nil:
-		s.AuditLog = trimAuditLog(append(s.AuditLog, a))
+		s.AuditLog = s.trimAuditLog(append(s.AuditLog, a))
 	case known.Action == "":
 		known.Action, known.Host, known.Force = a.Action, a.Host, a.Force
 	}
@@ -205,25 +207,36 @@ func (s *State) setAuditOutcomes(cmds []Command, errs []error) {
 	}
 }
 
-// trimAuditLog drops the oldest audit entry of each kind that has too many.
-func trimAuditLog(acts []Act) []Act {
-	room := map[string]int{
-		"power": MaxPowerActs, "refused": MaxRefusedActs, "": MaxOtherActs,
-		string(haven.ActionBlink): MaxLesserActs, string(ActCapReset): MaxLesserActs,
+// auditCategory identifies the audit entries that share one limit.
+type auditCategory struct {
+	limit  int
+	action haven.FenceAction
+	class  audit.Class
+}
+
+func (s *State) auditCategoryOf(a *Act) auditCategory {
+	switch {
+	case a.Outcome == OutcomeRefused:
+		return auditCategory{limit: MaxRefusedActs}
+	case a.Action == haven.ActionBlink, a.Action == ActCapReset:
+		return auditCategory{limit: MaxLesserActs, action: a.Action}
+	case a.Action != "":
+		return auditCategory{limit: MaxPowerActs, action: haven.ActionOff}
+	case s.Level < auditClassLevel:
+		return auditCategory{limit: MaxOtherActs}
 	}
+	return auditCategory{limit: MaxOtherActs, class: audit.ClassOf(a.What)}
+}
+
+// trimAuditLog drops the oldest audit entries of each category that has too many.
+func (s *State) trimAuditLog(acts []Act) []Act {
+	count := map[auditCategory]int{}
 	kept := make([]Act, 0, len(acts))
-	for _, a := range slices.Backward(acts) {
-		sort := ""
-		switch {
-		case a.Outcome == OutcomeRefused:
-			sort = "refused"
-		case a.Action == haven.ActionBlink, a.Action == ActCapReset:
-			sort = string(a.Action)
-		case a.Action != "":
-			sort = "power"
-		}
-		if room[sort]--; room[sort] >= 0 {
-			kept = append(kept, a)
+	for i := range slices.Backward(acts) {
+		category := s.auditCategoryOf(&acts[i])
+		count[category]++
+		if count[category] <= category.limit {
+			kept = append(kept, acts[i])
 		}
 	}
 	slices.Reverse(kept)

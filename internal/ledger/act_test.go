@@ -96,6 +96,35 @@ func TestActsAreBounded(t *testing.T) {
 	}
 }
 
+func TestRoutineCommandsPushNothingElseOutOfTheAuditLog(t *testing.T) {
+	race.Skip(t)
+	const token, settings = `POST /v1/tokens {"name":"ci","role":"admin"}`, "POST /v1/config"
+	routine := []string{
+		"POST /v1/vms/tokens/start", `POST /v1/vms/web/policy {"protect":"yes"}`, "POST /v1/hosts/a/maintenance",
+		"GET /v1/raft/snapshot", "migrate from a to b",
+	}
+	s := build(t, append(three(), RaiseLevel{Level: Newest, At: stamp})...)
+	at := stamp
+	add := func(what string) {
+		at = at.Add(time.Second)
+		mustApply(t, s, RecordAct{Act{By: "op", At: at, What: what, Outcome: OutcomeDone}})
+	}
+	add(token)
+	add(settings)
+	for i := range MaxOtherActs + 10 {
+		add(routine[i%len(routine)])
+	}
+	if len(s.AuditLog) != MaxOtherActs+2 || s.AuditLog[0].What != token || s.AuditLog[1].What != settings {
+		t.Fatalf("%d entries are left, the first are %+v", len(s.AuditLog), s.AuditLog[:2])
+	}
+	for range MaxOtherActs + 10 {
+		add(settings)
+	}
+	if len(s.AuditLog) != 2*MaxOtherActs+1 || s.AuditLog[0].What != token {
+		t.Fatalf("after changes of settings, %d entries are left, the first is %+v", len(s.AuditLog), s.AuditLog[0])
+	}
+}
+
 // A token is revoked for good, and a name is given once at a time.
 func TestTokens(t *testing.T) {
 	hash := func(digit string) string { return strings.Repeat(digit, 64) }

@@ -168,6 +168,9 @@ const (
 
 // Level 8.
 const (
+	// auditClassLevel is the level from which each audit.Class has its own limit in the audit log.
+	auditClassLevel = 8
+
 	// BMCOutageEndLevel is the level from which an incident forgets a BMC's outage that its host has outlived.
 	BMCOutageEndLevel = 8
 

@@ -248,7 +248,7 @@ func (s *State) mergeSafetyLimits(p *State) {
 		s.Disarm = &d
 	}
 	s.Fences = appendNewer(s.Fences, p.Fences, func(f Fence) time.Time { return f.At }, MaxFences)
-	s.AuditLog = trimAuditLog(appendNewer(s.AuditLog, p.AuditLog, func(a Act) time.Time { return a.At }, MaxPowerActs+MaxOtherActs+MaxRefusedActs+2*MaxLesserActs))
+	s.AuditLog = p.trimAuditLog(appendNewer(s.AuditLog, p.AuditLog, func(a Act) time.Time { return a.At }, 2*maxActs))
 	s.Decisions = appendNewer(s.Decisions, p.Decisions, func(d Decision) time.Time { return d.At }, MaxDecisions)
 	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, p.MaxRemovedEpoch)
 	// Keep the current credentials, so that a revoked token does not become valid again.
