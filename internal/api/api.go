@@ -56,6 +56,9 @@ type Route struct {
 	Access   Access
 	MaxBytes int64 // of the body; 0: no body
 	Serve    func(ctx context.Context, c *Call) (any, error)
+	// LimitBody, if set, sees the start of a large body before the rest is kept in memory. It refuses the body, or
+	// returns the most bytes that it may have.
+	LimitBody func(start []byte) (int64, error)
 	// Stream replaces Serve for a route that responds with server-sent events. An error before the first
 	// send becomes an ordinary error response.
 	Stream func(ctx context.Context, c *Call, send func([]byte) error) error
@@ -247,13 +250,9 @@ func (s *server) route(route Route) http.Handler {
 			s.writeError(w, r, err)
 			return
 		}
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, route.MaxBytes))
+		body, err := route.readBody(w, r)
 		if err != nil {
-			status := http.StatusBadRequest
-			if _, long := errors.AsType[*http.MaxBytesError](err); long {
-				status = http.StatusRequestEntityTooLarge
-			}
-			s.writeError(w, r, problem(status, "cannot read the request body", err.Error()))
+			s.writeError(w, r, err)
 			return
 		}
 		c.Body = body

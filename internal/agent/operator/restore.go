@@ -1,7 +1,10 @@
 package operator
 
 import (
+	"bytes"
 	"context"
+	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +16,30 @@ import (
 	"github.com/haven-ha/haven/internal/ledger/backup"
 	"github.com/haven-ha/haven/internal/plain"
 )
+
+// limitRestore reads the backup's header from the start of a large request, and allows the body the size that the
+// header states. Any other file is therefore refused before it is in memory.
+func limitRestore(start []byte) (int64, error) {
+	// The start ends inside the file's string, since all other fields are short. Closing that string makes it valid
+	// JSON, once an escape sequence that was cut in two is removed.
+	const longestEscape = len(`\u002B`)
+	if i := bytes.LastIndexByte(start, '\\'); i >= len(start)-longestEscape {
+		start = start[:i]
+	}
+	var q struct{ File string }
+	if err := json.Unmarshal(slices.Concat(start, []byte(`"}`)), &q); err != nil {
+		return 0, fmt.Errorf(`the body must be JSON, with the backup as base64 in "file": %w`, err)
+	}
+	file, _ := base64.StdEncoding.DecodeString(q.File) //nolint:errcheck // It ends too early, and the part before that suffices.
+	h, _, err := backup.ReadHeader(file)
+	if err != nil {
+		return 0, err
+	}
+	if h.Size > client.MaxBackup {
+		return 0, fmt.Errorf("the backup has %d bytes, more than the limit of %d", h.Size, client.MaxBackup)
+	}
+	return 2*int64(h.Size) + client.MaxSmallBytes, nil // That leaves room for base64, line breaks and escapes.
+}
 
 // restoreLedger replaces the ledger by a backup, as the next generation.
 func (cm *Commands) restoreLedger(ctx context.Context, _ *api.Call, q client.Act) (answer client.Done, err error) {

@@ -343,6 +343,7 @@ func (ap *API) vmRoutes() []api.Route {
 func (ap *API) raftRoutes() []api.Route {
 	restore := ap.actionRouteWithResult(client.PathRestore, api.AccessAdmin, "Restores the ledger from a backup, as a new generation.", ap.commands.restoreLedger)
 	restore.MaxBytes = client.MaxRestore
+	restore.LimitBody = limitRestore
 	return []api.Route{
 		ap.actionRoute(client.PathTransfer, api.AccessAdmin, "Moves the master role to another voter.", ap.commands.transferLeadership),
 		ap.actionRoute(client.PathRaft+"/servers/{host}/remove", api.AccessAdmin, "Removes a host from the voters.", ap.commands.removeServer),

@@ -57,9 +57,9 @@ func Write(h Header, ledger []byte) ([]byte, error) {
 	return append(append(line, '\n'), ledger...), nil
 }
 
-// Read verifies a backup and returns its header and snapshot. Errors wrap ErrBad.
-func Read(data []byte) (Header, []byte, error) {
-	line, ledger, found := bytes.Cut(data, []byte("\n"))
+// ReadHeader returns the header at the start of a backup, and what follows it. It verifies no checksum. Errors wrap ErrBad.
+func ReadHeader(data []byte) (Header, []byte, error) {
+	line, rest, found := bytes.Cut(data, []byte("\n"))
 	if !found || len(line) > maxHeader {
 		return Header{}, nil, fmt.Errorf("%w: it does not begin with a description", ErrBad)
 	}
@@ -73,6 +73,15 @@ func Read(data []byte) (Header, []byte, error) {
 	}
 	if h.Version != Version {
 		return Header{}, nil, fmt.Errorf("%w: it has version %d, this program knows %d", ErrBad, h.Version, Version)
+	}
+	return h, rest, nil
+}
+
+// Read verifies a backup and returns its header and snapshot. Errors wrap ErrBad.
+func Read(data []byte) (Header, []byte, error) {
+	h, ledger, err := ReadHeader(data)
+	if err != nil {
+		return Header{}, nil, err
 	}
 	sum, err := h.sum(ledger)
 	if err != nil {
