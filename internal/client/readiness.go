@@ -96,6 +96,7 @@ func (c Cause) NeverStopsRoll() bool {
 	return slices.Contains([]Cause{
 		CauseRootNotSquashed,
 		CauseHeartbeatFull,
+		CauseDefinitionNotRecorded,
 		CausePowerLoss,
 		CauseHungShutdown,
 		CauseStartGuard,
@@ -176,30 +177,31 @@ const (
 
 // Causes that concern the failure of one host.
 const (
-	CauseQuorum          Cause = "quorum-at-risk"
-	CauseMaintenance     Cause = "maintenance"
-	CauseFencingOff      Cause = "fencing-off"
-	CauseNoFenceDevice   Cause = "no-fence-device"
-	CauseFenceDevice     Cause = "fence-device-fails"
-	CauseRouterVM        Cause = "next-hop-is-vm"
-	CauseFenceUntrusted  Cause = "fence-device-untrusted"
-	CauseFenceUntested   Cause = "fence-device-untested"
-	CausePowerDownLimit  Cause = "power-down-limit"
-	CauseNotCovered      Cause = "not-covered-by-storage-cut"
-	CauseNoCapacity      Cause = "no-capacity"
-	CauseAutostartLost   Cause = "autostart-lost"
-	CauseOvercommitted   Cause = "memory-overcommitted"
-	CauseVMStorageLow    Cause = "vm-storage-low"
-	CauseSmallReserve    Cause = "memory-reserve-too-small"
-	CauseStartCondition  Cause = "start-condition-fails"
-	CauseNoSuitableHost  Cause = "no-suitable-host"
-	CauseDisksStayLocked Cause = "disks-stay-locked"
-	CauseInterrupted     Cause = "migration-interrupted"
-	CauseBlockCopy       Cause = "block-copy-running"
-	CauseHeartbeatFull   Cause = "heartbeat-full"
-	CauseVMsUnchecked    Cause = "vms-unchecked"
-	CauseLockRelease     Cause = "lock-release"
-	CauseNoLease         Cause = "no-storage-lease"
-	CausePowerLoss       Cause = "power-loss-needs-operator"
-	CauseHungShutdown    Cause = "hung-shutdown-needs-operator"
+	CauseQuorum                Cause = "quorum-at-risk"
+	CauseMaintenance           Cause = "maintenance"
+	CauseFencingOff            Cause = "fencing-off"
+	CauseNoFenceDevice         Cause = "no-fence-device"
+	CauseFenceDevice           Cause = "fence-device-fails"
+	CauseRouterVM              Cause = "next-hop-is-vm"
+	CauseFenceUntrusted        Cause = "fence-device-untrusted"
+	CauseFenceUntested         Cause = "fence-device-untested"
+	CausePowerDownLimit        Cause = "power-down-limit"
+	CauseNotCovered            Cause = "not-covered-by-storage-cut"
+	CauseNoCapacity            Cause = "no-capacity"
+	CauseAutostartLost         Cause = "autostart-lost"
+	CauseOvercommitted         Cause = "memory-overcommitted"
+	CauseVMStorageLow          Cause = "vm-storage-low"
+	CauseSmallReserve          Cause = "memory-reserve-too-small"
+	CauseStartCondition        Cause = "start-condition-fails"
+	CauseNoSuitableHost        Cause = "no-suitable-host"
+	CauseDisksStayLocked       Cause = "disks-stay-locked"
+	CauseInterrupted           Cause = "migration-interrupted"
+	CauseBlockCopy             Cause = "block-copy-running"
+	CauseHeartbeatFull         Cause = "heartbeat-full"
+	CauseDefinitionNotRecorded Cause = "definition-not-recorded"
+	CauseVMsUnchecked          Cause = "vms-unchecked"
+	CauseLockRelease           Cause = "lock-release"
+	CauseNoLease               Cause = "no-storage-lease"
+	CausePowerLoss             Cause = "power-loss-needs-operator"
+	CauseHungShutdown          Cause = "hung-shutdown-needs-operator"
 )

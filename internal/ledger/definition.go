@@ -28,7 +28,7 @@ type Packer struct{ idle sync.Pool }
 // Pack compresses a definition.
 func (p *Packer) Pack(xml []byte) (Definition, error) {
 	if len(xml) > MaxDefinitionBytes {
-		return Definition{}, fmt.Errorf("%w: %d bytes, at most %d are kept", ErrTooLarge, len(xml), MaxDefinitionBytes)
+		return Definition{}, fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, len(xml), MaxDefinitionBytes)
 	}
 	var b bytes.Buffer
 	w, used := p.idle.Get().(*gzip.Writer)
@@ -44,7 +44,7 @@ func (p *Packer) Pack(xml []byte) (Definition, error) {
 		return Definition{}, fmt.Errorf("pack definition: %w", err)
 	}
 	if b.Len() > MaxPackedBytes {
-		return Definition{}, fmt.Errorf("%w: %d bytes compressed, at most %d are kept", ErrTooLarge, b.Len(), MaxPackedBytes)
+		return Definition{}, fmt.Errorf("%w: it has %d bytes when compressed, and the limit is %d", ErrTooLarge, b.Len(), MaxPackedBytes)
 	}
 	sum := sha256.Sum256(xml)
 	return Definition{SHA: hex.EncodeToString(sum[:]), GZ: b.Bytes()}, nil

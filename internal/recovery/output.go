@@ -99,6 +99,8 @@ type Output struct {
 	// Unrecorded are problems that need an operator but have no hold in the ledger, such as two unprotected VMs that
 	// write to one disk.
 	Unrecorded []Intervention
+	// ProtectProblems are the VMs whose present definition could not be put into the ledger.
+	ProtectProblems map[haven.VMID]ProtectProblem
 	// Timers are the waits that delay a restart now.
 	Timers []Timer
 	// Wake is the longest time that may pass before the next step.

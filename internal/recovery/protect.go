@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,8 +18,7 @@ type protector struct {
 	migrations  *migrator
 
 	lastFetch map[string]time.Time // by the action's key and the definition's digest
-	// tooLarge has the digests of the definitions that the ledger cannot keep, and when a report last had each.
-	tooLarge map[string]time.Time
+	problems  map[haven.VMID]ProtectProblem
 	// nextFetchHost is the first host that was skipped because too many fetches were in flight.
 	nextFetchHost haven.HostID
 	// managers caches the cloud manager of each freed VM's definition, by digest.
@@ -38,7 +36,7 @@ func newProtector(sc *stepContext, inventories *inventoryCache, locations *vmLoc
 		locations:   locations,
 		migrations:  migrations,
 		lastFetch:   map[string]time.Time{},
-		tooLarge:    map[string]time.Time{},
+		problems:    map[haven.VMID]ProtectProblem{},
 		devices:     map[haven.VMID]deviceListing{},
 	}
 }
@@ -94,6 +92,7 @@ func (pr *protector) step(s *ledger.State) {
 	for _, id := range pr.vmIDs {
 		pr.unprotect(s, s.VMs[id])
 	}
+	pr.reportProblems(s)
 	fetching, total := pr.countInFlight(fetchKeyPrefix)
 	next, _ := slices.BinarySearch(pr.hostIDs, pr.nextFetchHost)
 	for _, host := range slices.Concat(pr.hostIDs[next:], pr.hostIDs[:next]) {
@@ -102,6 +101,7 @@ func (pr *protector) step(s *ledger.State) {
 			return
 		}
 		for _, info := range pr.currentInventory(host).VMs {
+			pr.noteUnreadable(s, host, info)
 			hasSlot := total < fetchesTotal && fetching[host] < fetchesPerHost
 			if hasSlot && pr.wantsFetch(s, host, info) && pr.fetch(s, host, info) {
 				fetching[host]++
@@ -240,8 +240,7 @@ const (
 
 // fetch requests a definition, and reports whether it did.
 func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
-	if _, known := pr.tooLarge[info.DefinitionSHA]; known {
-		pr.tooLarge[info.DefinitionSHA] = pr.now
+	if pr.isTooLarge(info) {
 		return false
 	}
 	act, again := FetchDefinition{Host: host, VM: info.ID}, fetchAgain
@@ -279,8 +278,8 @@ func (pr *protector) awaitsProtection(s *ledger.State, vm *ledger.VM, info haven
 
 // fetchDone handles a fetched definition. A VM is protected only once the ledger has it.
 func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
-	if errors.Is(d.Err, ledger.ErrTooLarge) {
-		pr.tooLarge[d.Info.DefinitionSHA] = pr.now
+	if d.Err != nil {
+		pr.noteFailure(act.Host, act.VM, d)
 	}
 	if d.Err != nil || d.Definition.SHA == "" {
 		return
@@ -335,7 +334,5 @@ func (pr *protector) someHostLacksNeeds(vm *ledger.VM) bool {
 }
 
 func (pr *protector) pruneFetches() {
-	isOld := func(_ string, at time.Time) bool { return pr.now.Sub(at) > time.Minute }
-	maps.DeleteFunc(pr.lastFetch, isOld)
-	maps.DeleteFunc(pr.tooLarge, isOld)
+	maps.DeleteFunc(pr.lastFetch, func(_ string, at time.Time) bool { return pr.now.Sub(at) > time.Minute })
 }

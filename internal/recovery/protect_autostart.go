@@ -33,6 +33,7 @@ func (pr *protector) protectVM(s *ledger.State, c ledger.ProtectVM) {
 // unprotected until its definition is fetched again.
 func (pr *protector) disableAutostartDone(act DisableAutostart, d Done) {
 	if d.Err != nil {
+		pr.noteFailure(act.Host, act.VM, d)
 		return
 	}
 	act.Protect.Autostart = d.Autostart

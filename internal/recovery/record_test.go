@@ -336,20 +336,6 @@ func TestCopiesThatFailAreNotRepeatedOften(t *testing.T) {
 	}
 }
 
-func TestProtectionDoesNotFetchAnOversizedDefinitionAgain(t *testing.T) {
-	w := newRecordingWorld(t)
-	id := w.addVM("huge", w.a, 512)
-	info, pr := w.a.vms[id], w.m.protection
-	pr.fetchDone(w.state, FetchDefinition{Host: "a", VM: id}, Done{Info: info, Err: ledger.ErrTooLarge})
-	if pr.fetch(w.state, "a", info) {
-		t.Error("the same definition is fetched again")
-	}
-	info.DefinitionSHA = "smaller"
-	if !pr.fetch(w.state, "a", info) {
-		t.Error("a changed definition is not fetched")
-	}
-}
-
 // P10: only heartbeats show what a VM did while its host could not report.
 func TestHeartbeatOutdatesARecord(t *testing.T) {
 	w := newRecordingWorld(t)

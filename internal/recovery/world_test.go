@@ -25,6 +25,7 @@ type world struct {
 	shortages SpaceShortages // of the storage that all hosts share
 
 	missingDisks []string // on every host
+	fetchError   error    // of every FetchDefinition
 	copyError    error    // of every CopyDefinition
 
 	backup         []byte // a copy of the ledger
@@ -699,7 +700,7 @@ func (w *world) beginAction(a Action) {
 			}
 			facts := w.factsOf(a.VM)
 			facts.HasPolicy = info.HasPolicy
-			end(Done{Info: info, Boot: h.boot, Definition: w.definitionOf(a.VM), Facts: facts, MissingDisks: w.missingDisks})
+			end(Done{Info: info, Boot: h.boot, Definition: w.definitionOf(a.VM), Facts: facts, MissingDisks: w.missingDisks, Err: w.fetchError})
 		})
 	case DisableAutostart:
 		w.after(0, func() { w.disableAutostart(a, end) })

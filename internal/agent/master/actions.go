@@ -54,7 +54,6 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Action) {
 		ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 		defer cancel()
 		ac.FetchDefinition(ctx, act, &d)
-		ac.ProtectErrors.note(act.VM, d.Err)
 	case recovery.CopyDefinition:
 		ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 		defer cancel()
@@ -65,7 +64,6 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Action) {
 		ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 		defer cancel()
 		d.Autostart, d.Err = ac.DisableAutostart(ctx, m.Leadership, act)
-		ac.ProtectErrors.note(act.VM, d.Err)
 	case recovery.CheckMigration:
 		ac.reconciler.CheckMigrations(ctx, 0, WithIDs(act.VM))
 	case recovery.Move:

@@ -69,10 +69,9 @@ type Actions struct {
 	d          *Deps
 	reconciler *Reconciler
 
-	packer        ledger.Packer
-	ProtectErrors ProtectErrors
-	progressMu    sync.Mutex
-	progress      map[haven.VMID]haven.MigrationReport // the latest report of each migration's source
+	packer     ledger.Packer
+	progressMu sync.Mutex
+	progress   map[haven.VMID]haven.MigrationReport // the latest report of each migration's source
 }
 
 // Reconciler feeds the recovery machine while this agent is the master, and commits its

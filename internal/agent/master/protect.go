@@ -2,9 +2,7 @@ package master
 
 import (
 	"context"
-	"sync"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -37,33 +35,4 @@ func (ac *Actions) DisableAutostart(ctx context.Context, m *consensus.Leadership
 	q := peer.DisableAutostartRequest{VM: act.VM, Term: m.Term}
 	ans, err := ac.d.Peers.DisableAutostart.Call(ctx, act.Host, q)
 	return ans.Autostart, err
-}
-
-// ProtectErrors holds the latest reason why each VM could not be protected.
-type ProtectErrors struct {
-	mu  sync.Mutex
-	why map[haven.VMID]string
-}
-
-// MaxProtectErrors limits the number of reasons kept. They are informational only.
-const MaxProtectErrors = 1000
-
-func (u *ProtectErrors) note(id haven.VMID, err error) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if err == nil {
-		delete(u.why, id)
-		return
-	}
-	if u.why == nil || len(u.why) >= MaxProtectErrors {
-		u.why = map[haven.VMID]string{}
-	}
-	u.why[id] = err.Error()
-}
-
-// Of returns why a VM could not be protected, or "".
-func (u *ProtectErrors) Of(id haven.VMID) string {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.why[id]
 }

@@ -85,6 +85,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		rn.surveyNetworksIfNewTerm(m)
 		m.unrecorded.Store(new(out.Unrecorded))
 		m.timers.Store(new(out.Timers))
+		m.protectProblems.Store(new(out.ProtectProblems))
 		rn.taskTerm.set(m.Leadership)
 	})
 	commands := append(out.Commands, rn.pendingUpdates()...)

@@ -25,9 +25,10 @@ type Term struct {
 	ready   bool // everything that earlier masters committed is applied here
 	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
-	// unrecorded and timers are from the recovery machine's latest output.
-	unrecorded atomic.Pointer[[]recovery.Intervention]
-	timers     atomic.Pointer[[]recovery.Timer]
+	// unrecorded, timers and protectProblems are from the recovery machine's latest output.
+	unrecorded      atomic.Pointer[[]recovery.Intervention]
+	timers          atomic.Pointer[[]recovery.Timer]
+	protectProblems atomic.Pointer[map[haven.VMID]recovery.ProtectProblem]
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
 	survey      hostcheck.Survey
 	assessments atomic.Pointer[Assessments]
@@ -146,6 +147,18 @@ func (m *Term) LastInput() *recovery.Input { return m.input.Load() }
 // The caller must not change them.
 func (m *Term) UnrecordedInterventions() []recovery.Intervention {
 	if all := m.unrecorded.Load(); all != nil {
+		return *all
+	}
+	return nil
+}
+
+// ProtectProblems returns the VMs whose definition could not be put into the ledger, or none if m is nil. The caller
+// must not change them.
+func (m *Term) ProtectProblems() map[haven.VMID]recovery.ProtectProblem {
+	if m == nil {
+		return nil
+	}
+	if all := m.protectProblems.Load(); all != nil {
 		return *all
 	}
 	return nil

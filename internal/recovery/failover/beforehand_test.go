@@ -10,7 +10,9 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/failover"
 )
 
 func viewOf(id haven.HostID, set func(*recovery.HostView)) change {
@@ -134,5 +136,24 @@ func TestFailingStartConditionWarnsAndDelaysThePlan(t *testing.T) {
 		if got := warning(t, c, client.CauseStartCondition); !matches(got, tt.warning) {
 			t.Errorf("%s: the warning is %q, want %q", name, got, tt.warning)
 		}
+	}
+}
+
+func TestOversizedDefinitionFailsTheCheck(t *testing.T) {
+	_, tooLarge := new(ledger.Packer).Pack(make([]byte, 1_300_000))
+	c := threeHosts()
+	c.report = append(c.report, func(f *failover.Facts) {
+		for _, name := range []string{"web10", "web2"} {
+			problem := recovery.ProtectProblem{Name: name, Why: tooLarge.Error(), TooLarge: true}
+			f.Hosts[0].Health.ProtectProblems = append(f.Hosts[0].Health.ProtectProblems, problem)
+		}
+	})
+	r := c.assess()
+	if r.State == client.ReadinessReady || len(r.Problems) == 0 {
+		t.Fatalf("the check passes: %s", r.Summary)
+	}
+	const want = "web2 and web10 would not be restarted: the definition is too large: it has 1300000 bytes, and the limit is 1048576"
+	if got := r.Problems[0].Text(); !strings.Contains(got, want) || !strings.Contains(got, "virsh edit") {
+		t.Errorf("the problem is %q", got)
 	}
 }

@@ -25,6 +25,8 @@ type Health struct {
 	MissingDisks []VM
 	// Overdue are the host's VMs for which, after a minute, no other host has answered whether it can start them.
 	Overdue []VM
+	// ProtectProblems are the host's VMs that should be protected, and whose definition the ledger cannot get.
+	ProtectProblems []recovery.ProtectProblem
 	// Stores are the heartbeat stores as it reports them.
 	Stores     []peer.StoreView
 	HelperDown bool
@@ -72,6 +74,7 @@ func healthFindings(f Facts) (all []finding) {
 			warn(client.CauseStoreUnusable, "store "+name+" has another ID than on other hosts, so they do not see its heartbeats there",
 				"Mount the same storage on all hosts. For the ID, on {host}: haven store check "+plain.ShellQuote(name))
 		}
+		all = append(all, definitionFindings(&h)...)
 		if why := h.Health.Unguarded; why != "" {
 			all = append(all, blocking(client.CauseStartGuard, h.ID, "starts by hand are not checked: "+why, fixGuard).asRisk())
 		}
@@ -92,6 +95,27 @@ func healthFindings(f Facts) (all []finding) {
 				"On {host}: systemctl restart haven-helper")
 		}
 	}
+	return all
+}
+
+// definitionFindings returns a finding for each group of a host's VMs whose definitions have the same problem.
+func definitionFindings(h *Host) (all []finding) {
+	type problem struct{ consequence, fix string }
+	affected := map[problem][]VM{}
+	for _, p := range h.Health.ProtectProblems {
+		key := problem{" would not be restarted: " + p.Why, "Check libvirt and the log of havend on {host}"}
+		if p.Outdated {
+			key.consequence = " would restart from an earlier definition: " + p.Why
+		}
+		if p.TooLarge {
+			key.fix = "On {host}, make the definition smaller with 'virsh edit'. Look for large <metadata> or a large <description>"
+		}
+		affected[key] = append(affected[key], VM{Name: p.Name})
+	}
+	for key, vms := range affected {
+		all = append(all, blocking(client.CauseDefinitionNotRecorded, h.ID, sortedNames(vms)+key.consequence, key.fix).asRisk())
+	}
+	slices.SortFunc(all, func(a, b finding) int { return natural.Compare(a.detail, b.detail) })
 	return all
 }
 

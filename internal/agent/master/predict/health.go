@@ -29,6 +29,11 @@ func (pl *Planner) addHealth(m *master.Term, hosts []failover.Host) {
 			h.Health.BadFile = rep.Settings.BadFile
 		}
 	}
+	for _, p := range m.ProtectProblems() {
+		if h := health[p.Host]; h != nil && p.Endangers {
+			h.ProtectProblems = append(h.ProtectProblems, p)
+		}
+	}
 	for _, a := range m.Assessed() {
 		vm := failover.VM{Name: a.Name}
 		if h := health[a.Owner]; h != nil {

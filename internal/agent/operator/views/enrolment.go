@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -23,7 +22,7 @@ func (vw *Views) untrackedVM(work *ledger.Maintenance, info haven.VMInfo) client
 	case why == "" && !work.IncludesUnprotected:
 		why = "it is not protected, and an older Haven began this maintenance; repeat 'haven maintenance on' to move it too"
 	case why == "" && vw.enrolment.waited(info.ID, work.At) > enrolmentTimeout:
-		why = cmp.Or(vw.d.Actions.ProtectErrors.Of(info.ID), "its definition is not in the ledger yet")
+		why = cmp.Or(vw.d.Master.CurrentTerm().ProtectProblems()[info.ID].Why, "its definition is not in the ledger yet")
 	}
 	return client.LeftVM{VM: info.ID, Name: info.Name, Unprotected: why != "", Why: why}
 }
@@ -31,6 +30,9 @@ func (vw *Views) untrackedVM(work *ledger.Maintenance, info haven.VMInfo) client
 // enrolmentTimeout is how long the enrolment of a host's VMs may take before it is reported to a
 // waiting operator.
 const enrolmentTimeout = time.Minute
+
+// maxEnrolments bounds the VMs that enrolment remembers.
+const maxEnrolments = 1000
 
 // enrolment records when each VM was first shown as about to be enrolled.
 type enrolment struct {
@@ -45,7 +47,7 @@ func (b *enrolment) waited(id haven.VMID, begun time.Time) time.Duration {
 	if since, known := b.since[id]; known && !since.Before(begun) {
 		return time.Since(since)
 	}
-	if b.since == nil || len(b.since) >= master.MaxProtectErrors {
+	if b.since == nil || len(b.since) >= maxEnrolments {
 		b.since = map[haven.VMID]time.Time{}
 	}
 	b.since[id] = time.Now()

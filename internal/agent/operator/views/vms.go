@@ -329,7 +329,7 @@ func (vw *Views) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why
 		why = "it does not run"
 	case recovery.UnprotectedUnread:
 		why = "its definition is not in the ledger yet"
-		if trouble := vw.d.Actions.ProtectErrors.Of(info.ID); trouble != "" {
+		if trouble := vw.d.Master.CurrentTerm().ProtectProblems()[info.ID].Why; trouble != "" {
 			why += ": " + trouble
 		}
 	}
