@@ -75,7 +75,7 @@ clean: ## remove what was built
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmutants model
 SIM_TARGETS     := sim random fixedcases transcript predictions twohosts sites statuses sweeps simrace pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios hostlab vmlab startraces chaos database kernels nfsfailover nfsfencing apparmor nfslocks nfsprotocol servers lease ceph cephlab scsi openstack
-MEASURE_TARGETS := bench detection stalls scale sockets footprint idle phases outages hbal migrations
+MEASURE_TARGETS := bench detection stalls scale sockets footprint idle phases outages hbal migrations crowded
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest converged
 
 .PHONY: $(UNIT_TARGETS) $(SIM_TARGETS) $(LAB_TARGETS) $(MEASURE_TARGETS) $(PACKAGE_TARGETS)
@@ -88,7 +88,7 @@ $(PACKAGE_TARGETS): ; @test/real/packages/run.sh $@
 
 race clusters simrace: compiler
 adapters scenarios hostlab vmlab startraces: packages build
-libvirttest chaos database cephlab scsi openstack footprint idle phases outages migrations: packages
+libvirttest chaos database cephlab scsi openstack footprint idle phases outages migrations crowded: packages
 packagehosts releasetest converged kernels nfsfencing servers lease: package
 packagetest installtest ansibletest: packagehosts
 
@@ -106,7 +106,7 @@ lab:
 	@$(MAKE) --no-print-directory scenarios
 
 figures:
-	@$(MAKE) --no-print-directory -j1 stalls scale sockets footprint migrations
+	@$(MAKE) --no-print-directory -j1 stalls scale sockets footprint migrations crowded
 
 debian13:
 	@test/real/debian13/run.sh $(PARTS)

@@ -98,5 +98,14 @@ migrations) # Haven's live migration beside virsh's in the lab, ROUNDS times eac
 	export HAVEN_MIGRATIONS="${ROUNDS:-5}"
 	go_test -tags lab -timeout 30m -v -run '^TestMigrationSpeed$' ./test/scenarios
 	;;
+crowded) # A failover, a maintenance and the daily commands at sites with SIZES definitions, in the lab.
+	export HAVEN_CROWDED="${SIZES:-100,1000}" HAVEN_LAB_RUNS="${HAVEN_LAB_RUNS:-1}"
+	if [ -n "${PROFILES:-}" ]; then # The directory for CPU profiles.
+		.ci/install linux-perf
+		HAVEN_CROWDED_PROFILES=$(realpath -m "$PROFILES")
+		export HAVEN_CROWDED_PROFILES
+	fi
+	go_test -tags lab -timeout 60m -v -run '^TestCrowdedSite$' ./test/scenarios
+	;;
 *) unknown_target "${1:-}" ;;
 esac

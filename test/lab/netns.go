@@ -120,15 +120,20 @@ func waitCarrier(ctx context.Context, ends ...link) error {
 	})
 }
 
-// dialIn connects from inside a network namespace. The address must be numeric:
-// then the socket is made on the calling thread, which is the one that counts.
+// dialIn connects from inside a network namespace.
 func dialIn(ctx context.Context, ns, network, address string) (net.Conn, error) {
+	return Netns(ns).DialFrom(ctx, nil, network, address)
+}
+
+// DialFrom connects from one of the namespace's addresses. If local is nil, the kernel chooses it.
+// The remote address must be numeric: then the socket is made on the calling thread, which is the one that counts.
+func (ns Netns) DialFrom(ctx context.Context, local net.Addr, network, address string) (net.Conn, error) {
 	if _, err := netip.ParseAddrPort(address); err != nil {
 		return nil, fmt.Errorf("dial %s: want a numeric address: %w", address, err)
 	}
 	var conn net.Conn
-	err := inNetns(ns, func() (err error) {
-		conn, err = (&net.Dialer{FallbackDelay: -time.Second}).DialContext(ctx, network, address)
+	err := inNetns(string(ns), func() (err error) {
+		conn, err = (&net.Dialer{LocalAddr: local, FallbackDelay: -time.Second}).DialContext(ctx, network, address)
 		return err
 	})
 	return conn, err

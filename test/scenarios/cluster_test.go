@@ -342,13 +342,15 @@ func (s *site) connect() {
 	s.ok(err)
 	creds, err := pki.NewCredentials("lab", s.ca.Pair().Cert, pair)
 	s.ok(err)
-	s.api = client.New(tlsmux.NewTransport(seat{s.lab}, creds, func(id haven.HostID) (string, bool) {
-		h, err := s.lab.HostNamed(string(id))
-		if err != nil {
-			return "", false
-		}
-		return h.Address + ":7947", true
-	}))
+	s.api = client.New(tlsmux.NewTransport(seat{s.lab}, creds, s.apiAddress))
+}
+
+func (s *site) apiAddress(id haven.HostID) (string, bool) {
+	h, err := s.lab.HostNamed(string(id))
+	if err != nil {
+		return "", false
+	}
+	return h.Address + ":7947", true
 }
 
 func (s *site) ok(err error) {

@@ -144,13 +144,7 @@ func newGauge(s *site) *gauge {
 	s.ok(err)
 	creds, err := pki.NewCredentials("lab", s.ca.Pair().Cert, pair)
 	s.ok(err)
-	return &gauge{site: s, web: &http.Client{Transport: tlsmux.NewTransport(seat{s.lab}, creds, func(id haven.HostID) (string, bool) {
-		h, err := s.lab.HostNamed(string(id))
-		if err != nil {
-			return "", false
-		}
-		return h.Address + ":7947", true
-	})}}
+	return &gauge{site: s, web: &http.Client{Transport: tlsmux.NewTransport(seat{s.lab}, creds, s.apiAddress)}}
 }
 
 // programs of each host that heartbeat.
