@@ -2,13 +2,10 @@ package system
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"sync"
 	"time"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/host/startguard"
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
@@ -27,7 +24,7 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 	}
 	saved, _ := files.Load() // If the saved list of protected VMs is lost, the master sends it again.
 	var warnOnce sync.Once
-	test := &hookTest{virt: virt, listenErr: deaf}
+	test := &hookTest{startTestVM: virt.TestHook, listenErr: deaf, watch: newHookWatch()}
 	list := &scriptList{files: files, log: r.Log}
 	d.Hypervisor.Starts = startsWithPass{d.Hypervisor.Starts, files, r.Log}
 	d.Hypervisor.Guard = &startguard.Host{
@@ -78,60 +75,4 @@ func stateToPlace(virt *libvirt.Client, xml []byte, state firmware.State) (firmw
 			other, was, vm.ID, firmware.OwnPath(was, vm.ID))
 	}
 	return state, state.Location().Reserve(virt, vm.ID)
-}
-
-// How long the result of a passed or failed hook test is cached. Each test leaves an error in libvirt's
-// log, so it is seldom repeated.
-const (
-	retestPassed = 24 * time.Hour
-	retestFailed = time.Minute
-)
-
-// hookTest checks that libvirt calls the hook.
-type hookTest struct {
-	virt      *libvirt.Client
-	listenErr error // why the agent has no socket for the hook
-
-	mu       sync.Mutex
-	result   error
-	modified time.Time // of the hook that was tested
-	until    time.Time
-	watch    *hookWatch // nil before the first run
-}
-
-func (t *hookTest) run(ctx context.Context, fresh bool) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.watch == nil {
-		t.watch = newHookWatch()
-	}
-	if t.watch.surroundingsChanged() {
-		t.until = time.Time{}
-	}
-	file, err := os.Stat(hook.Path)
-	switch {
-	case t.listenErr != nil:
-		return t.listenErr
-	case err != nil || file.Mode()&0o100 == 0:
-		t.until = time.Time{}
-		return fmt.Errorf("%s is missing or not executable", hook.Path)
-	case !fresh && file.ModTime().Equal(t.modified) && time.Now().Before(t.until):
-		if t.result == nil && t.watch.beganToFail(ctx, time.Now()) {
-			t.until = time.Time{} // The next call tests it, because this one may have used up its time.
-		}
-		return t.result
-	}
-	reached, err := t.virt.TestHook(ctx)
-	t.result, t.modified, t.until = err, file.ModTime(), time.Now().Add(retestFailed)
-	if reached {
-		t.until = time.Now().Add(retestPassed)
-		return t.result
-	}
-	t.watch.runFailed = false // The fault is real, so it is news again if it returns after a repair.
-	if err == nil {
-		t.result = errors.New("libvirt does not call the hook, or the hook does not reach the agent")
-	} else if errors.Is(err, haven.ErrUnavailable) {
-		t.until = time.Time{}
-	}
-	return t.result
 }
