@@ -52,9 +52,9 @@ type Options struct {
 	// 0 means 2 and 10 minutes. They are long because each expiry lets a new call block one more worker of
 	// libvirtd. A start on hung storage has been seen to take 9 minutes.
 	ReadHold, ControlHold time.Duration
-	// DefinitionAge is how long a definition's checksum is cached if there is no event and its file is not
-	// visible. It is also how long Poll may reuse an inventory; 0 means 10 s. Reading a definition costs
-	// libvirtd 0.4 ms, which matters with hundreds of VMs.
+	// DefinitionAge is the longest time for which a definition's checksum is cached if the domain has no event
+	// and its file is not visible. It is also how long Poll may reuse an inventory; 0 means 10 s. Reading a
+	// definition costs libvirtd 0.4 ms, which matters with hundreds of VMs.
 	DefinitionAge time.Duration
 	// Images tests and takes locks on images. Nil does so in this process, and
 	// if ProcRoot is set, below the root directory of its first process.
@@ -113,8 +113,8 @@ func (o Options) withDefaults() Options {
 }
 
 // MostStarts is what remains of libvirtd's 20 max_workers after the 13 connections for inventory,
-// jobs, probes, slow queries, storage pools and migrations. Those for guest agents and pings are not counted:
-// they delay a call only while all those connections are busy too.
+// jobs, probes, slow queries, storage pools and migrations. Those for guest agents, pings and lookups are not
+// counted: they delay a call only while all those connections are busy too.
 const MostStarts = 7
 
 // Client is a client of one libvirtd. It is safe for concurrent use, and its methods return when their
@@ -127,6 +127,9 @@ type Client struct {
 	procs  *qemuproc.Scanner
 	size   atomic.Pointer[hostSize]
 	polled atomic.Pointer[cachedInventory] // nil: the next Poll reads everything
+	// listings counts the reads of all domains that have begun, and listed is the latest one that succeeded.
+	listings atomic.Uint64
+	listed   atomic.Pointer[domainList]
 	// socketAcceptedAt is when the socket last accepted a connection from Dormant.
 	socketAcceptedAt atomic.Pointer[time.Time]
 	// pendingStatsDomain is the domain that has not answered a query of DiskRequests, or nil.
@@ -136,6 +139,9 @@ type Client struct {
 	panics             panicLog
 
 	inventory, jobs, probe, control *pool
+	// lookups is for the state of one domain. A hook may wait for such a call, so it must not queue behind one
+	// that waits for the hook.
+	lookups *pool
 	// slowCalls is for queries that may take long.
 	slowCalls *pool
 	// guestAgentConns is for calls that a guest answers, and so can block at will.
@@ -159,9 +165,11 @@ type Client struct {
 	storageQueriesResumeAt time.Time                    // storage queries fail at once until this time
 	pendingJobQueries      map[lv.UUID]struct{}         // pending job queries of the inventory
 	defs                   map[lv.UUID]cachedDefinition // the inventory's cache of definitions
-	jobless                map[lv.UUID]stateFile        // state files at which domains were found to have no job
+	events                 map[lv.UUID]int              // counts the events of each domain in that cache
+	stopReasons            map[lv.UUID]cachedStopReason // the inventory's cache of what the logs say
+	jobless                map[lv.UUID]fileVersion      // state files at which domains were found to have no job
 	active                 map[haven.VMID]inventoried   // the active domains of the latest inventory
-	changeCount            int                          // counts the hints; definitions cached at a lower count are stale
+	changeCount            int                          // counts the hints
 	caps                   capabilities
 	pendingGuestCalls      map[haven.VMID]struct{}   // guests with a pending request
 	reservedResources      map[string]haven.VMID     // ports, tap names and CIDs of starts that have not ended
@@ -184,7 +192,9 @@ func New(o Options) *Client {
 		pendingVMCalls:     map[haven.VMID]struct{}{},
 		pendingJobQueries:  map[lv.UUID]struct{}{},
 		defs:               map[lv.UUID]cachedDefinition{},
-		jobless:            map[lv.UUID]stateFile{},
+		events:             map[lv.UUID]int{},
+		stopReasons:        map[lv.UUID]cachedStopReason{},
+		jobless:            map[lv.UUID]fileVersion{},
 		pendingGuestCalls:  map[haven.VMID]struct{}{},
 		reservedResources:  map[string]haven.VMID{},
 		preparing:          map[string]poolCall{},
@@ -192,6 +202,7 @@ func New(o Options) *Client {
 	c.inventory = newPool(base, "inventory", &c.opts, 1, o.ReadHold)
 	c.jobs = newPool(base, "jobs", &c.opts, 3, o.ReadHold)
 	c.probe = newPool(base, "probe", &c.opts, 1, o.ReadHold)
+	c.lookups = newPool(base, "lookups", &c.opts, 1, o.ReadHold)
 	c.control = newPool(base, "control", &c.opts, o.Starts, o.ControlHold)
 	c.slowCalls = newPool(base, "slow calls", &c.opts, 2, o.ReadHold)
 	c.guestAgentConns = newPool(base, "guest agents", &c.opts, 2, o.ReadHold)
@@ -212,7 +223,10 @@ const closeLimit = 5 * time.Second
 // for their goroutines. A start that is under way goes on inside libvirtd.
 func (c *Client) Close() {
 	c.cancel()
-	pools := []*pool{c.inventory, c.jobs, c.probe, c.control, c.slowCalls, c.guestAgentConns, c.pings, c.migrationConns, c.migrationControlConns, c.storage}
+	pools := []*pool{
+		c.inventory, c.jobs, c.probe, c.lookups, c.control, c.slowCalls, c.guestAgentConns, c.pings,
+		c.migrationConns, c.migrationControlConns, c.storage,
+	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -243,8 +257,8 @@ func (c *Client) signalChange() {
 	}
 }
 
-// handleEvent turns an event into a hint. I/O errors and resets are only counted: they change no
-// inventory, and a guest can cause any number of them.
+// handleEvent outdates the cached definition of an event's domain, and sends a hint. I/O errors and resets are only
+// counted: they change no inventory, and a guest can cause any number of them.
 func (c *Client) handleEvent(procedure uint32, body []byte) {
 	if procedure == procRebootEv {
 		c.resets.record(time.Now(), body)
@@ -255,6 +269,12 @@ func (c *Client) handleEvent(procedure uint32, body []byte) {
 	}
 	if procedure == procLifecycleEv {
 		c.panics.record(body)
+	}
+	r := xdrReader{rest: body}
+	if uuid := r.eventDomain(); r.truncated {
+		c.outdateAllDefinitions()
+	} else {
+		c.outdateDefinition(uuid)
 	}
 	c.signalChange()
 }
@@ -326,7 +346,8 @@ func (c *Client) listen(ctx context.Context) error {
 		s.close() // This ends the call that may still be waiting.
 		return err
 	}
-	c.signalChange() // Events from before the connection were missed.
+	c.outdateAllDefinitions() // Events from before the connection were missed.
+	c.signalChange()
 	select {
 	case <-s.g.dead:
 		return haven.ErrUnavailable

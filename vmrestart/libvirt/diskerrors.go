@@ -94,10 +94,7 @@ func (c *Client) TakeDiskErrors() (errs []haven.DiskErrors, reset []haven.VMID) 
 // record counts an I/O error event or a reboot event. It ignores one that it cannot decode.
 func (dl *diskErrorLog) record(procedure uint32, body []byte) {
 	r := xdrReader{rest: body}
-	r.number() // the callback's ID
-	r.text()   // the domain's name
-	var uuid lv.UUID
-	copy(uuid[:], r.take(len(uuid)))
+	uuid := r.eventDomain()
 	run := r.number()
 	var alias []byte
 	if procedure == procIOErrorEv {
@@ -149,6 +146,15 @@ func (r *xdrReader) take(n int) []byte {
 	field := r.rest[:n]
 	r.rest = r.rest[n:]
 	return field
+}
+
+// eventDomain reads the beginning of an event, which is the same for all that registerEvents asks for.
+func (r *xdrReader) eventDomain() lv.UUID {
+	r.number() // the callback's ID
+	r.text()   // the domain's name
+	var uuid lv.UUID
+	copy(uuid[:], r.take(len(uuid)))
+	return uuid
 }
 
 func (r *xdrReader) number() int {

@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"bytes"
 	"errors"
 	"maps"
 	"os"
@@ -62,7 +63,7 @@ func (c *Client) ReserveFirmwarePath(id haven.VMID, path string) (otherVM string
 		if mounts.Remote(dir) {
 			continue // It could hang.
 		}
-		for _, d := range domainsIn(dir) {
+		for _, d := range possibleUsersIn(dir, path) {
 			nvram, _ := c.opts.nvramPath(d) // With an error, it has no path.
 			usesPath := filepath.Clean(nvram) == path || filepath.Clean(c.opts.tpmPath(d)) == path
 			if usesPath && !strings.EqualFold(d.UUID, string(id)) {
@@ -73,15 +74,19 @@ func (c *Client) ReserveFirmwarePath(id haven.VMID, path string) (otherVM string
 	return string(c.firmwareReservations.reserve(id, path))
 }
 
-// domainsIn reads the definitions or state files in one of libvirt's directories. Like libvirt, it skips a file that
-// it cannot read.
-func domainsIn(dir string) (domains []*libvirtxml.Domain) {
+// possibleUsersIn parses those definitions or state files in one of libvirt's directories that may have firmware state
+// at path. Like libvirt, it skips a file that it cannot read.
+func possibleUsersIn(dir, path string) (domains []*libvirtxml.Domain) {
 	entries, _ := os.ReadDir(dir)
 	for _, entry := range entries {
-		if filepath.Ext(entry.Name()) != ".xml" {
+		name, isXML := strings.CutSuffix(entry.Name(), ".xml")
+		if !isXML {
 			continue
 		}
 		text, _ := os.ReadFile(filepath.Join(dir, entry.Name()))
+		if !mayUsePath(name, text, path) {
+			continue
+		}
 		s, err := domxml.NewSplicer(string(text))
 		if err != nil {
 			continue
@@ -96,6 +101,18 @@ func domainsIn(dir string) (domains []*libvirtxml.Domain) {
 		}
 	}
 	return domains
+}
+
+// mayUsePath reports whether a domain's XML may name a path, or libvirt may derive it from the domain's name or UUID.
+// Parsing hundreds of definitions instead would delay each start by seconds.
+func mayUsePath(name string, xml []byte, path string) bool {
+	base := filepath.Base(path)
+	mayBeEscaped := strings.ContainsAny(base, `&<>'"`)
+	if mayBeEscaped || bytes.Contains(xml, []byte(base)) || strings.HasPrefix(base, name) {
+		return true
+	}
+	uuid := uuidElement.FindSubmatch(xml)
+	return uuid != nil && strings.Contains(path, strings.ToLower(string(uuid[1])))
 }
 
 // WithNVRAM returns a definition that keeps the UEFI variables in another file. It also changes the persistent

@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -13,6 +14,8 @@ func TestFirmwarePathIsReservedForOneVM(t *testing.T) {
 	}
 	dir := libvirttest.WriteTree(t, map[string]string{
 		"etc/web.xml":    domain(1, "web", "<os firmware='efi'/>"),
+		"etc/safe.xml":   domain(5, "safe", "<devices><tpm><backend type='emulator'/></tpm></devices>"),
+		"etc/rd.xml":     domain(6, "rd", "<os><nvram>/v/a&amp;b.fd</nvram></os>"),
 		"etc/broken.xml": "<domain",
 		"run/db.xml":     "<domstatus>" + domain(2, "db", "<os><nvram>/v/db.fd</nvram></os>") + "</domstatus>",
 	})
@@ -25,6 +28,8 @@ func TestFirmwarePathIsReservedForOneVM(t *testing.T) {
 		{3, "/v/nvram/web_VARS.fd", "web"},
 		{1, "/v/nvram/web_VARS.fd", ""},
 		{3, "/v//db.fd", "db"},
+		{3, "/swtpm/" + string(libvirttest.VMNumber(5)) + "/tpm2", "safe"},
+		{3, "/v/a&b.fd", "rd"},
 		{3, "", ""},
 		{4, "", ""},
 		{3, "/v/new.fd", ""},
@@ -34,6 +39,17 @@ func TestFirmwarePathIsReservedForOneVM(t *testing.T) {
 		if got := c.ReserveFirmwarePath(libvirttest.VMNumber(tt.vm), tt.path); got != tt.want {
 			t.Errorf("%+v: the other VM is %q", tt, got)
 		}
+	}
+}
+
+func TestOnlyDefinitionsThatMayUseAFirmwarePathAreParsed(t *testing.T) {
+	files := map[string]string{}
+	for n := range 500 {
+		boot := fmt.Sprintf("<nvram>/v/nvram/vm%03d_VARS.fd</nvram></os>", n)
+		files[fmt.Sprintf("vm%03d.xml", n)] = strings.Replace(libvirttest.NumberedXML(n), "</os>", boot, 1)
+	}
+	if parsed := possibleUsersIn(libvirttest.WriteTree(t, files), "/v/nvram/vm007_VARS.fd"); len(parsed) != 1 {
+		t.Errorf("%d definitions were parsed, want 1", len(parsed))
 	}
 }
 

@@ -7,11 +7,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 	"uuid"
 
@@ -24,33 +21,6 @@ import (
 // migration. They select the next boot's definition, in a form that other hosts can read, and with its
 // secrets, without which a console would have no password.
 const definitionFlags = lv.DomainXMLInactive | lv.DomainXMLSecure | lv.DomainXMLMigratable
-
-// cachedDefinition is the inventory's cache entry for one domain definition.
-type cachedDefinition struct {
-	sha       string
-	memory    uint64
-	hugePages uint64
-	vcpus     int
-	macs      string
-	hasPolicy bool // it has a haven element
-	// presumedFull is the result of imagesIfOnlyFullPauses.
-	presumedFull string
-	// disks, copying, source and persistent are as in haven.VMInfo.
-	disks      haven.DiskSum
-	copying    bool
-	source     string
-	persistent bool
-	// manager is its cloud manager if the domain is transient.
-	manager      haven.Manager
-	changeCount  int // Client.changeCount when it was read
-	readAt       time.Time
-	fileModified time.Time // modification time of its file; zero if unknown
-	// domainID and state are the domain's ID and state file when it was read, if it was active.
-	domainID int32
-	state    stateFile
-	// interfaces are those of the run with domainID.
-	interfaces cachedInterfaces
-}
 
 // Inventory lists all of libvirtd's domains and all VM processes, as read after the call began. It is
 // Complete only if both lists were read in full. Otherwise it has what could be read, and Why explains
@@ -67,7 +37,7 @@ func (c *Client) readInventory(ctx context.Context) (haven.Inventory, error) {
 	inv := haven.Inventory{Host: c.opts.Host, Boot: c.opts.Boot}
 	// The table of processes is read last: a domain that is shut off at this
 	// moment may still have a process, never the other way round.
-	vms, domErr := call(ctx, c.inventory, "inventory", c.domains)
+	vms, domErr := c.sharedDomains(ctx)
 	ids, procErr := c.procs.Scan(c.scanContext(ctx))
 	inv.VMs, inv.Processes = vms, ids
 	if domErr != nil {
@@ -110,6 +80,29 @@ func (c *Client) Running(ctx context.Context) ([]string, error) {
 	return names, WrapCallError("list running domains", err)
 }
 
+// domainList is the result of one read of all domains. number is the value of Client.listings when that read began.
+type domainList struct {
+	number uint64
+	vms    []haven.VMInfo
+}
+
+// sharedDomains returns all domains, as read after the call began. Callers that have waited for the connection
+// together share one read, so the last of them waits for two reads at most.
+func (c *Client) sharedDomains(ctx context.Context) ([]haven.VMInfo, error) {
+	begunBefore := c.listings.Load()
+	return call(ctx, c.inventory, "inventory", func(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, error) {
+		if last := c.listed.Load(); last != nil && last.number > begunBefore {
+			return slices.Clone(last.vms), nil
+		}
+		number := c.listings.Add(1)
+		vms, err := c.domains(ctx, l)
+		if err == nil {
+			c.listed.Store(&domainList{number, slices.Clone(vms)})
+		}
+		return vms, err
+	})
+}
+
 // domains reads all domains with a few bulk requests. It makes one more for each active domain that
 // may have begun to migrate, and for each definition whose cache entry is stale.
 func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, error) {
@@ -123,7 +116,7 @@ func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, er
 			return nil, err
 		}
 	}
-	c.forgetDefinitions(all)
+	c.forgetOtherDomains(all)
 	stats := bulkStates(l)
 	vms := make([]haven.VMInfo, 0, len(all))
 	jobCtx, cancel := context.WithTimeout(ctx, jobLimit)
@@ -143,9 +136,9 @@ func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, er
 		if !found {
 			continue
 		}
-		c.stopReasonFromLog(&vm)
+		c.describeStopReason(d, &vm)
 		vm.Panicked = vm.StateClass() == haven.ClassFailed && c.panics.has(d.UUID)
-		var file stateFile
+		var file fileVersion
 		if d.ID != -1 {
 			file = c.stateFile(d.Name)
 		}
@@ -232,125 +225,6 @@ func describeState(l *lv.Libvirt, d lv.Domain, known map[lv.UUID]stateReason, vm
 	return true, nil
 }
 
-// stateFile is one version of the file in which libvirt keeps the state of an active domain.
-// A new version is a new file.
-type stateFile struct {
-	inode    uint64
-	modified time.Time
-}
-
-// stateFile returns the current version of a domain's state file, or zero if it is not visible.
-func (c *Client) stateFile(name string) stateFile {
-	info, err := os.Stat(filepath.Join(c.opts.StateDir, name+".xml"))
-	if err != nil {
-		return stateFile{}
-	}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return stateFile{}
-	}
-	return stateFile{inode: st.Ino, modified: info.ModTime()}
-}
-
-// describeDefinition fills in what the definition says. It reads the definition again after
-// an event, when one of libvirt's files of the domain has changed, or when it is old.
-func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile, vm *haven.VMInfo) error {
-	c.mu.Lock()
-	def, ok := c.defs[d.UUID]
-	from := c.changeCount
-	c.mu.Unlock()
-	stored := c.storedAt(d.Name)
-	age := c.opts.DefinitionAge
-	showsChanges := func(modified time.Time) bool { return !modified.IsZero() && def.readAt.Sub(modified) > mtimeResolution }
-	if showsChanges(stored) && (d.ID == -1 || showsChanges(state.modified)) {
-		age *= watchedAgeFactor
-	}
-	hadEvent := def.changeCount != from
-	redefined := def.persistent != vm.Persistent || !def.fileModified.Equal(stored)
-	liveStateChanged := def.domainID != d.ID || def.state != state
-	outdated := hadEvent || redefined || liveStateChanged
-	needsRead := !ok || outdated || time.Since(def.readAt) > age
-	// While a call waits for a hung QEMU, no other can change the domain, and libvirt may not show its definition.
-	cachedMayServe := ok && !redefined && !liveStateChanged
-	if needsRead && cachedMayServe && monitorStuck(l, d) {
-		needsRead = false
-	}
-	if needsRead {
-		source, err := c.readSource(l, d, vm.Persistent)
-		if err != nil && !FromLibvirt(err) && !errors.Is(err, ErrFailed) {
-			return fmt.Errorf("read definition of %s: %w", d.Name, err)
-		}
-		if err != nil {
-			return nil // The empty checksum marks the definition as unread.
-		}
-		if sha := DefinitionSHA(source.XML); sha != def.sha {
-			def = c.parseDefinition(vm, sha, source.XML)
-			if drives, err := Drives(source.XML); err == nil {
-				def.disks = DiskSum(drives)
-			}
-			def.presumedFull = imagesIfOnlyFullPauses(source.XML)
-		}
-		def.source, def.persistent = source.SHA, vm.Persistent
-		def.copying = len(source.Mirrors) > 0
-		def.interfaces = def.interfaces.updated(source)
-		def.changeCount, def.readAt, def.fileModified, def.domainID, def.state = from, time.Now(), stored, d.ID, state
-		c.mu.Lock()
-		c.defs[d.UUID] = def
-		c.mu.Unlock()
-	}
-	vm.DefinitionSHA, vm.MemoryMiB, vm.VCPUs, vm.HasPolicy = def.sha, def.memory, def.vcpus, def.hasPolicy
-	vm.DiskSum, vm.SourceSHA, vm.MACs = def.disks, def.source, def.macs
-	vm.HugePagesMiB, vm.Copying = def.hugePages, def.copying
-	if def.manager != haven.ManagerCloudStack || !vm.Persistent {
-		vm.Manager = def.manager
-	}
-	return nil
-}
-
-// watchedAgeFactor multiplies DefinitionAge for a definition whose changes show in its file.
-const watchedAgeFactor = 30
-
-func (c *Client) parseDefinition(vm *haven.VMInfo, sha string, xml []byte) cachedDefinition {
-	p, err := Parse(xml)
-	if err != nil {
-		c.opts.Log.Warn("definition cannot be read", "vm", vm.ID, "name", vm.Name, "error", err)
-		return cachedDefinition{sha: sha}
-	}
-	_, found, err := Policy(xml)
-	return cachedDefinition{
-		sha: sha, memory: p.MemoryMiB, hugePages: p.hugePagesKiB >> 10, vcpus: p.VCPUs, macs: p.MACs,
-		hasPolicy: found || err != nil, manager: ManagerOf(xml, false),
-	}
-}
-
-// storedAt returns the modification time of a domain's definition file.
-func (c *Client) storedAt(name string) time.Time {
-	info, err := os.Stat(filepath.Join(c.opts.ConfigDir, name+".xml"))
-	if err != nil {
-		return time.Time{} // The cache entry then expires by age alone.
-	}
-	return info.ModTime()
-}
-
-func (c *Client) forgetDefinitions(all []lv.Domain) {
-	there := make(map[lv.UUID]bool, len(all))
-	for _, d := range all {
-		there[d.UUID] = true
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for id := range c.defs {
-		if !there[id] {
-			delete(c.defs, id)
-		}
-	}
-	for id := range c.jobless {
-		if !there[id] {
-			delete(c.jobless, id)
-		}
-	}
-}
-
 // DefinitionSHA returns the checksum that identifies a definition in inventories and orders.
 func DefinitionSHA(xml []byte) string {
 	sum := sha256.Sum256(xml)
@@ -372,51 +246,6 @@ func (c *Client) Definition(ctx context.Context, id haven.VMID) ([]byte, error) 
 		return nil, WrapCallError("read definition", err)
 	}
 	return source.XML, nil
-}
-
-// Gone reports whether the VM is gone from this host (P1). It returns Yes if libvirt has the VM shut
-// off or not at all, and no process has its UUID. It returns No if libvirt or the process table shows
-// it as active, and otherwise Unknown with an error.
-func (c *Client) Gone(ctx context.Context, id haven.VMID) (haven.Tri, error) {
-	const op = "find out whether the VM is gone"
-	c.mu.Lock()
-	_, starting := c.starting[id]
-	c.mu.Unlock()
-	if starting {
-		return haven.Unknown, &Error{Op: op, Kind: ErrOutcomeUnknown, Err: errors.New("a start or migration of it has not ended")}
-	}
-	state, domErr := call(ctx, c.probe, "read state of "+string(id), func(_ context.Context, l *lv.Libvirt) (haven.VMState, error) {
-		d, err := LookupDomain(l, id)
-		if lv.IsNotFound(err) {
-			return haven.VMShutOff, nil
-		}
-		if err != nil {
-			return haven.VMUnknown, err
-		}
-		s, r, err := l.DomainGetState(d, 0)
-		if lv.IsNotFound(err) {
-			return haven.VMShutOff, nil
-		}
-		if err != nil {
-			return haven.VMUnknown, err
-		}
-		state, _ := stateOf(lv.DomainState(s), r, d.ID != -1)
-		return state, nil
-	})
-	ids, procErr := c.procs.Scan(c.scanContext(ctx))
-	if domErr != nil {
-		state = haven.VMUnknown
-	}
-	_, process := slices.BinarySearch(ids, id)
-	switch {
-	case process, state.Present() && state != haven.VMUnknown:
-		return haven.No, nil
-	case domErr != nil || procErr != nil:
-		return haven.Unknown, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.Join(domErr, procErr)}
-	case state == haven.VMUnknown:
-		return haven.Unknown, &Error{Op: op, Kind: ErrFailed, Err: errors.New("libvirt returned no state")}
-	}
-	return haven.Yes, nil
 }
 
 // LookupDomain finds a VM's domain.

@@ -3,6 +3,9 @@ package libvirt
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
 	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
@@ -16,12 +19,12 @@ const jobLimit = 500 * time.Millisecond
 
 // describeJob updates a VM's state if it is migrating. If the query times out, the state is unknown:
 // the VM is present, but may be leaving. It is not queried again while that query is pending.
-func (c *Client) describeJob(ctx context.Context, d lv.Domain, file stateFile, vm *haven.VMInfo) {
+func (c *Client) describeJob(ctx context.Context, d lv.Domain, file fileVersion, vm *haven.VMInfo) {
 	if activeAndStable(vm) && c.hadNoJob(d, file) {
 		return
 	}
-	op, err := lv.DomainJobOperationStrMigrationIn, error(nil)
-	if !c.migratesIn(vm) {
+	op, err := c.jobInStateFile(vm), error(nil)
+	if op == unknownJob {
 		op, err = c.jobOf(ctx, d)
 	}
 	c.noteJob(d, file, err == nil && op == noJob)
@@ -39,15 +42,34 @@ func (c *Client) describeJob(ctx context.Context, d lv.Domain, file stateFile, v
 	}
 }
 
+// unqueriedJob matches, in a domain's state file, the jobs that libvirt must not be asked about. It logs an error for
+// each query about an incoming migration, and answers none before a start has ended.
+var unqueriedJob = regexp.MustCompile(`(?m)^  <job [^>]*async='(migration in|start)'`)
+
+// jobInStateFile returns the job of a VM that is starting or migrating here, and otherwise unknownJob.
+func (c *Client) jobInStateFile(vm *haven.VMInfo) lv.DomainJobOperation {
+	if vm.State != haven.VMPaused && vm.State != haven.VMRunning {
+		return unknownJob
+	}
+	state, _ := os.ReadFile(filepath.Join(c.opts.StateDir, vm.Name+".xml")) // Without it, libvirt is asked.
+	switch job := unqueriedJob.FindSubmatch(state); {
+	case job == nil:
+		return unknownJob
+	case string(job[1]) == "start":
+		return lv.DomainJobOperationStrStart
+	}
+	return lv.DomainJobOperationStrMigrationIn
+}
+
 // hadNoJob reports whether a domain had no job at the last query, and its state file is unchanged since.
-func (c *Client) hadNoJob(d lv.Domain, now stateFile) bool {
+func (c *Client) hadNoJob(d lv.Domain, now fileVersion) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return now != (stateFile{}) && c.jobless[d.UUID] == now
+	return now != (fileVersion{}) && c.jobless[d.UUID] == now
 }
 
 // noteJob caches whether a domain has no job, together with its state file from before the query.
-func (c *Client) noteJob(d lv.Domain, before stateFile, none bool) {
+func (c *Client) noteJob(d lv.Domain, before fileVersion, none bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if none {

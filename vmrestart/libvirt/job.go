@@ -3,9 +3,6 @@ package libvirt
 import (
 	"cmp"
 	"context"
-	"os"
-	"path/filepath"
-	"regexp"
 
 	lv "github.com/digitalocean/go-libvirt"
 
@@ -55,17 +52,4 @@ func blockJob(l *lv.Libvirt, d lv.Domain) (string, error) {
 		}
 	}
 	return "", nil
-}
-
-// incomingJob matches the job of an incoming migration in a domain's state file.
-var incomingJob = regexp.MustCompile(`(?m)^  <job [^>]*async='migration in'`)
-
-// migratesIn reports whether a VM's state file shows an incoming migration. libvirt logs an error
-// each time that it is asked about such a job.
-func (c *Client) migratesIn(vm *haven.VMInfo) bool {
-	if vm.State != haven.VMPaused && vm.State != haven.VMRunning {
-		return false
-	}
-	state, err := os.ReadFile(filepath.Join(c.opts.StateDir, vm.Name+".xml"))
-	return err == nil && incomingJob.Match(state)
 }

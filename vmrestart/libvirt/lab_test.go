@@ -96,7 +96,7 @@ func TestLabStoppedDaemonLeaksNothing(t *testing.T) {
 	d.AwaitAnswer(c, 5*time.Second)
 	t.Logf("answers %v after it continues", time.Since(began))
 	c.control.callGoroutines.Wait()
-	c.probe.callGoroutines.Wait()
+	c.lookups.callGoroutines.Wait()
 	if inv, err := c.Inventory(ctx); err != nil || !inv.Complete {
 		t.Errorf("Inventory() = %+v, %v", inv, err)
 	}

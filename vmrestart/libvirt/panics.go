@@ -16,10 +16,7 @@ type panicLog struct {
 // record reads a lifecycle event. It ignores one that it cannot decode.
 func (pl *panicLog) record(body []byte) {
 	r := xdrReader{rest: body}
-	r.number() // the callback's ID
-	r.text()   // the domain's name
-	var uuid lv.UUID
-	copy(uuid[:], r.take(len(uuid)))
+	uuid := r.eventDomain()
 	r.number() // the domain's ID
 	event, detail := lv.DomainEventType(r.number()), lv.DomainEventCrashedDetailType(r.number())
 

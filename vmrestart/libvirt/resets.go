@@ -31,10 +31,7 @@ func (c *Client) TakeResets() map[haven.VMID]int { return c.resets.take(time.Now
 // record counts a reboot event. It ignores one that it cannot decode.
 func (rl *resetLog) record(now time.Time, body []byte) {
 	r := xdrReader{rest: body}
-	r.number() // the callback's ID
-	r.text()   // the domain's name
-	var uuid lv.UUID
-	copy(uuid[:], r.take(len(uuid)))
+	uuid := r.eventDomain()
 	if r.truncated {
 		return
 	}

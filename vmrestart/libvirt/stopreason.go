@@ -34,7 +34,7 @@ const unknownSender = "<unknown process>"
 // reason, and the VM would then count as crashed. And libvirt reports a clean shutdown when
 // another program, such as earlyoom, has terminated QEMU.
 func (c *Client) stopReasonFromLog(vm *haven.VMInfo) {
-	if vm.State != haven.VMShutOff || (vm.Reason != "" && vm.Reason != "shutdown") {
+	if !stopReasonNeedsLog(vm) {
 		return
 	}
 	erased := vm.Reason == ""
@@ -53,6 +53,10 @@ func (c *Client) stopReasonFromLog(vm *haven.VMInfo) {
 			vm.Reason = "from-snapshot"
 		}
 	}
+}
+
+func stopReasonNeedsLog(vm *haven.VMInfo) bool {
+	return vm.State == haven.VMShutOff && (vm.Reason == "" || vm.Reason == "shutdown")
 }
 
 // lastRun returns the logged reason for the end of a VM's last run, and the end of that run's log.

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // Timings for reading this host's VMs.
@@ -19,6 +20,8 @@ const (
 	inventoryEvery   = 500 * time.Millisecond // polling; libvirt events trigger extra reads
 	inventoryTimeout = 2 * time.Second        // bounds a call to a hung libvirt
 	MaxAge           = 2 * time.Second        // an older inventory makes a heartbeat's VM list incomplete
+
+	pausePerHundredVMs = 25 * time.Millisecond // see pauseAfter
 )
 
 // Source is the part of libvirt that describes this host and its VMs.
@@ -71,7 +74,7 @@ func NewWatcher(hyp Source, host haven.HostID, boot haven.BootID) *Watcher {
 	return w
 }
 
-// Run polls until ctx ends. A hint from the source triggers an immediate read.
+// Run polls until ctx ends. A hint from the source triggers an early read.
 func (w *Watcher) Run(ctx context.Context) {
 	if w.hyp == nil {
 		w.Set(haven.Inventory{Host: w.host, Boot: w.boot, Complete: true}, time.Now())
@@ -84,7 +87,10 @@ func (w *Watcher) Run(ctx context.Context) {
 		poll = p.Poll
 	}
 	for {
-		w.read(ctx, poll)
+		inv := w.read(ctx, poll)
+		if pause := pauseAfter(inv); pause > 0 {
+			sleep.For(ctx, pause)
+		}
 		select {
 		case <-ctx.Done():
 			return
@@ -92,6 +98,13 @@ func (w *Watcher) Run(ctx context.Context) {
 		case <-w.hyp.Hints():
 		}
 	}
+}
+
+// pauseAfter returns the least time between two polls. Each new inventory is also hashed, reported and evaluated in
+// full, so a host with hundreds of VMs and frequent events would otherwise keep itself and the master busy.
+func pauseAfter(inv haven.Inventory) time.Duration {
+	hundreds := time.Duration(len(inv.VMs) / 100)
+	return min(hundreds*pausePerHundredVMs, inventoryEvery/2)
 }
 
 // Refresh reads the inventory now and returns within inventoryTimeout. If libvirt does not answer, the

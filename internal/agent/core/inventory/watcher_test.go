@@ -1,7 +1,10 @@
 package inventory
 
 import (
+	"context"
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -31,5 +34,49 @@ func TestNameFallsBackToUUID(t *testing.T) {
 		if got := w.Name(id); got != want {
 			t.Errorf("Name(%s) = %q, want %q", id, got, want)
 		}
+	}
+}
+
+// eventfulHost counts the reads of a host whose events the test sends.
+type eventfulHost struct {
+	Source
+	hints chan struct{}
+	reads int
+}
+
+func (h *eventfulHost) Hints() <-chan struct{} { return h.hints }
+
+func (h *eventfulHost) Inventory(ctx context.Context) (haven.Inventory, error) {
+	h.reads++
+	return h.Source.Inventory(ctx)
+}
+
+func TestEventsOnACrowdedHostShareReads(t *testing.T) {
+	for definitions, want := range map[int]int{5: 1000, 500: 8} {
+		synctest.Test(t, func(t *testing.T) {
+			machine := world.New(func(string) {}).Add("kvm-01", 4096)
+			machine.PowerOn()
+			for n := range definitions {
+				id := haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n))
+				if err := machine.Hypervisor().Define(t.Context(), world.XML(id, fmt.Sprint("vm", n), 16)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			host := &eventfulHost{Source: machine.Hypervisor(), hints: make(chan struct{}, 1)}
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go NewWatcher(host, "kvm-01", "boot").Run(ctx)
+			for range 999 {
+				time.Sleep(time.Millisecond)
+				select {
+				case host.hints <- struct{}{}:
+				default:
+				}
+			}
+			synctest.Wait()
+			if host.reads < want || host.reads > want+1 { // The ticker may add one.
+				t.Errorf("%d reads of %d definitions in a second, want %d", host.reads, definitions, want)
+			}
+		})
 	}
 }

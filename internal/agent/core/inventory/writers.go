@@ -137,12 +137,18 @@ func (ws *Writers) knownAndMissing() (known []haven.DiskWriter, missing []haven.
 	return ws.current(), missing
 }
 
+// await returns the disks once those of the VMs that are new or changed now have been looked for. VMs that start later
+// do not prolong the wait.
 func (ws *Writers) await(ctx context.Context) []haven.DiskWriter {
 	ctx, cancel := context.WithTimeout(ctx, identifyWait)
 	defer cancel()
+	ws.mu.Lock()
+	pending := ws.dueBy(time.Time{})
+	ws.mu.Unlock()
 	for {
 		ws.mu.Lock()
-		list, pending, progress := ws.current(), ws.dueBy(time.Time{}), ws.progress
+		pending = slices.DeleteFunc(pending, func(id haven.VMID) bool { return ws.vms[id] == nil || !ws.vms[id].due.IsZero() })
+		list, progress := ws.current(), ws.progress
 		ws.mu.Unlock()
 		if len(pending) == 0 {
 			return list

@@ -82,3 +82,29 @@ func TestVMIsMissingUntilItsPresentDisksAreIdentified(t *testing.T) {
 		}
 	}
 }
+
+func TestVMThatStartsLaterDoesNotDelayAnAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		identified := map[haven.VMID]chan struct{}{"a": make(chan struct{}), "later": make(chan struct{})}
+		defer close(identified["later"])
+		ws := newWriters(func(_ context.Context, id haven.VMID) ([]haven.WritableDisk, error) {
+			<-identified[id]
+			return []haven.WritableDisk{{Name: string(id)}}, nil
+		})
+		go ws.Run(t.Context())
+		vms := []haven.VMInfo{{ID: "a", State: haven.VMRunning}, {ID: "later", State: haven.VMRunning}}
+		ws.updateVMs(haven.Inventory{VMs: vms[:1]}, time.Now())
+		answer := make(chan []haven.DiskWriter, 1)
+		go func() { answer <- ws.await(t.Context()) }()
+		synctest.Wait()
+		ws.updateVMs(haven.Inventory{VMs: vms}, time.Now())
+		close(identified["a"])
+		synctest.Wait()
+		if len(answer) == 0 {
+			t.Error("the answer still waits")
+		}
+		if disks := <-answer; len(disks) != 1 {
+			t.Errorf("the disks are %v, want that of a", disks)
+		}
+	})
+}
