@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/world"
@@ -69,5 +70,42 @@ func TestMasterAdmitsOrRefusesVMStarts(t *testing.T) {
 	err = a.master.Server.AdmitStart(t.Context(), db, "db", func() error { return errors.New("it was admitted") })
 	if want := "cannot start db: there would be no room for web, which is waiting to start"; !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("haven vm start: %v, want %s", err, want)
+	}
+}
+
+// The host lists nothing while its hook runs, so no inventory can show that the old VM has gone.
+func TestVMStartsOnTheDiskOfOneThatWasJustDeleted(t *testing.T) {
+	machine := world.New(func(string) {}).Add("kvm-01", 4096)
+	d := newDepsWithHosts(t, 88, 1)
+	d.Boot = machine.PowerOn()
+	AttachFakeHost(&d, machine)
+	a := run(t, d)
+	id := func(n int) haven.VMID { return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n)) }
+	start := func(n int, inHook func()) error {
+		return machine.HookedStart(id(n), world.XML(id(n), "db", 16), func(vm haven.VMInfo, xml []byte) error {
+			inHook()
+			return a.guard.Check(t.Context(), hook.StartRequest{VM: vm.ID, Name: vm.Name, MemoryMiB: vm.MemoryMiB, XML: xml})
+		})
+	}
+	remove := func(n int) func() {
+		return func() {
+			machine.UserStop(id(n), false)
+			machine.UserUndefine(id(n))
+		}
+	}
+	if _, err := machine.UserStart(world.XML(id(1), "db", 16)); err != nil {
+		t.Fatal(err)
+	}
+	must.Eventually(t, time.Minute, "the first VM to be protected", func() (protected bool) {
+		a.ledger.View(func(s *ledger.State, _ ledger.Position) { protected = s.VMs[id(1)] != nil })
+		return protected
+	})
+	if err := start(2, func() {}); !strings.Contains(fmt.Sprint(err), "is in use by db") {
+		t.Errorf("while the first VM runs: %v, want a refusal", err)
+	}
+	for n := 2; n < 5; n++ {
+		if err := start(n, remove(n-1)); err != nil {
+			t.Fatalf("VM %d: %v", n, err)
+		}
 	}
 }

@@ -52,6 +52,7 @@ func (a *Agent) servePeers() {
 func (a *Agent) serveMastersCalls() {
 	p := a.peers
 	p.Inventory.Serve = a.vms.Orders.ServeInventory
+	p.LookUp.Serve = a.vms.Orders.ServeLookUp
 	p.Definition.Serve = a.vms.Orders.ServeDefinition
 	p.CopyDefinition.Serve = a.vms.Orders.ServeCopyDefinition
 	p.Revise.Serve = a.vms.Orders.ServeRevise

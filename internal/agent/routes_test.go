@@ -37,6 +37,7 @@ var allowedRoles = map[string]string{
 	"GET /v1/agent/hello":                    "host",
 	"POST /v1/agent/report":                  "host",
 	"GET /v1/agent/inventory":                "host",
+	"POST /v1/agent/look-up":                 "host",
 	"GET /v1/agent/vms/{vm}/definition":      "host",
 	"GET /v1/agent/vms/{vm}/definition-copy": "host",
 	"POST /v1/agent/orders":                  "host",

@@ -17,8 +17,8 @@ type InUseError struct{ error }
 // advice if the start could give a disk a second writer or damage a clone. departed means that the VM last
 // left the claiming host by a migration.
 //
-// It uses only what the master knows already, and queries no host. libvirt lists no VMs while a hook runs,
-// so two hosts that start a VM at once would wait for each other's inventory.
+// It uses only what the master knows already, and asks for no inventory. libvirt lists no VMs while a hook runs,
+// so two hosts that start a VM at once would wait for each other's. See [Lookups] for what can be asked.
 func CheckClaim(s *ledger.State, in Input, cfg Config, c ledger.Claim, departed bool) error {
 	m := dryRun(s, in, cfg)
 	if err := m.checkNotElsewhere(s, c); err != nil {
@@ -33,7 +33,8 @@ func CheckClaim(s *ledger.State, in Input, cfg Config, c ledger.Claim, departed 
 	writer := &ledger.VM{ID: c.VM, LastHost: c.Host}
 	writer.Facts.Needs.Writes = c.Writes
 	if hold := m.restarts.disks.conflict(s, writer); hold.Reason != "" {
-		return InUseError{fmt.Errorf("%s. Stop that VM first, or mark the disk as shareable in both VMs", hold.Detail)}
+		inUse := InUseError{fmt.Errorf("%s. Stop that VM first, or mark the disk as shareable in both VMs", hold.Detail)}
+		return otherVMError{inUse, hold.Writer, hold.WriterHost}
 	}
 	return m.writers.checkNoClones(s, writer)
 }

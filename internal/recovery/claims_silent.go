@@ -13,21 +13,21 @@ import (
 // Haven's own restarts do (P1). The hosts' latest reports serve as their answers; CheckClaim explains why
 // they cannot be queried.
 func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.HostID) haven.HostID {
-	ic, unsure := m.inventories, vm.Phase == ledger.PhaseFreed || m.endUnseen(vm)
+	unsure := vm.Phase == ledger.PhaseFreed || m.endUnseen(vm)
+	reports := map[haven.HostID]haven.Inventory{}
 	for id, view := range m.in.Hosts {
 		if view.Connected {
 			info, _ := view.CurrentInventory().Find(vm.ID)
 			unsure = unsure || info.StateClass() == haven.ClassMoved
-			ic.replies[id] = inventoryReply{inv: view.CurrentInventory(), queriedAt: m.now}
+			reports[id] = view.CurrentInventory()
 		}
 	}
 	if !unsure {
 		return ""
 	}
-	ic.atOwner[vm.ID] = m.cfg.lately(m.now) // Only heartbeats newer than this time count as answers.
-	answers := ic.presenceOf(s, vm)
+	answers := m.answersWith(s, vm, reports)
 	if own, _ := m.lastInventory(claimant).Find(vm.ID); own.StateClass() != haven.ClassMoved {
-		answers = ic.skipAgentlessHosts(s, vm, answers, claimant)
+		answers = m.inventories.skipAgentlessHosts(s, vm, answers, claimant)
 	}
 	for _, id := range slices.Concat(answers.unanswered, answers.pending) {
 		if id != claimant {
@@ -35,6 +35,18 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 		}
 	}
 	return ""
+}
+
+// answersWith is presenceOf for a dry run, in which the connected hosts have just given these replies, or none.
+func (m *Machine) answersWith(s *ledger.State, vm *ledger.VM, replies map[haven.HostID]haven.Inventory) presence {
+	ic := m.inventories
+	for id, view := range m.in.Hosts {
+		if view.Connected {
+			ic.replies[id] = inventoryReply{inv: replies[id], queriedAt: m.now}
+		}
+	}
+	ic.atOwner[vm.ID] = m.cfg.lately(m.now) // Only heartbeats newer than this time count as answers.
+	return ic.presenceOf(s, vm)
 }
 
 // endUnseen reports whether the ledger has a VM running, and its owner reports neither that nor an orderly stop.

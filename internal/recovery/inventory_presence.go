@@ -120,6 +120,9 @@ type presence struct {
 // complete reports whether every host has answered, except the dark ones.
 func (w presence) complete() bool { return len(w.pending)+len(w.unanswered) == 0 }
 
+// absentEverywhere reports whether every host, even a dark one, has confirmed that it does not have the VM.
+func (w presence) absentEverywhere() bool { return w.complete() && len(w.present)+len(w.dark) == 0 }
+
 // presenceOf asks every host that may have a VM whether it does. Only answers requested after the VM
 // entered its current phase count. On a host that does not answer, the VM is ruled out only by other evidence,
 // such as a newer heartbeat whose complete list omits it, or because the host is dark (P1); see answerOf.

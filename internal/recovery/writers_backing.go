@@ -35,8 +35,9 @@ func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 		clones := slices.DeleteFunc(users, func(o *diskid.Writer) bool { return wt.writes(s, o) == haven.No })
 		clones = append(clones, inLedger...)
 		if len(clones) > 0 {
-			return fmt.Errorf("its disk %s is a backing file of %s, and writing to it would damage that VM. "+
+			err := fmt.Errorf("its disk %s is a backing file of %s, and writing to it would damage that VM. "+
 				"Give this VM a copy of the image, or first make the other one independent with 'virsh blockpull' while it runs", disk.Name, wt.describe(s, clones[0]))
+			return otherVMError{err, clones[0].VM, clones[0].Host}
 		}
 	}
 	return nil

@@ -45,8 +45,9 @@ var rawFields = []struct {
 		names: []string{"RawInventory", "RawOrders"},
 		allowed: []string{
 			"recovery/knowledge", "recovery/input.go", "agent/master/input.go",
-			// These edit a view: they simulate starts, mask stale copies, and add the reply of a host without libvirt.
+			// These edit a view: they simulate starts, mask stale copies, and add the replies to other queries.
 			"recovery/failover/drill/drill.go", "recovery/cut_stale.go", "agent/master/predict/dormant.go",
+			"recovery/claims_lookups.go",
 		},
 	},
 	{
@@ -71,7 +72,7 @@ var rawFields = []struct {
 			// Definitions and saved memory stay on a host while it is away.
 			"agent/host/vms/definitions.go", "agent/operator/membership/routes.go", "recovery/lifecycle.go",
 			"recovery/migration_check.go", "recovery/migration_recheck.go", "recovery/monitor.go", "recovery/protect.go",
-			"recovery/protect_managed.go", "recovery/protect_passengers.go",
+			"recovery/protect_managed.go", "recovery/protect_passengers.go", "recovery/claims_lookups.go",
 			// These only choose what to display, or the reason for a wait or a refusal.
 			"agent/master/lifecycle.go", "agent/master/predict/health.go", "agent/operator/enrolment.go",
 			"agent/operator/overview/map.go", "agent/operator/views/condition.go", "agent/operator/views/reading.go",

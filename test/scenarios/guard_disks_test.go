@@ -3,6 +3,7 @@
 package scenarios
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -98,4 +99,49 @@ func TestStartGuardProtectsDisks(t *testing.T) {
 	s.crashQEMU(other, db)
 	s.eventually(time.Minute, "db to boot again", func() bool { return s.nonce(db) != before })
 	s.runsAt(db, other)
+}
+
+// TestNewVMStartsOnTheDiskOfADeletedOne: a script replaces a VM without a pause, on its host or on another.
+func TestNewVMStartsOnTheDiskOfADeletedOne(t *testing.T) {
+	t.Parallel()
+	s := newGuardedSite(t, "restart: {start_guard: enforce, protect: opt-in}")
+	master, at := s.master(), s.slave()
+	first := s.guest(at, lab.GuestConfig{Name: "job"})
+	old := first
+	define := func(n int) (*lab.Guest, string) {
+		g := &lab.Guest{Name: "job", UUID: fmt.Sprintf("00000000-0000-4000-8000-%012d", n)}
+		return g, strings.ReplaceAll(first.XML, first.UUID, g.UUID)
+	}
+	run := func(h *lab.Host, script, xml string) {
+		t.Helper()
+		_, err := h.Exec(t.Context(), "sh", "-c", `printf %s "$0" >/run/vm.xml && virsh -c qemu:///system "`+script+`"`, xml)
+		s.ok(err)
+	}
+	const remove, create = "destroy job; undefine job;", "define /run/vm.xml; start job"
+	for n := range 16 {
+		protect, move := n%2 == 0, n%8 >= 6
+		if protect {
+			s.eventually(time.Minute, "the VM to be accepted for protection", func() bool {
+				_, code := s.haven(master, "vm", "protect", old.UUID)
+				return code == 0
+			})
+			s.protected(at, old)
+		}
+		next, xml := define(n)
+		if move {
+			run(at, remove, "")
+			at = s.hostsBut(at)[0]
+			run(at, create, xml)
+		} else {
+			run(at, remove+create, xml)
+		}
+		old = next
+	}
+
+	t.Log("a VM that still runs keeps its disk")
+	_, xml := define(99)
+	for _, h := range s.lab.Hosts() {
+		s.virshWith(h, "define", strings.Replace(xml, "<name>job", "<name>twin", 1))
+		s.refused(h, "is in use by job", "start", "twin")
+	}
 }

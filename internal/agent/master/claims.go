@@ -52,9 +52,7 @@ func (sv *Server) ServeCheckMemory(_ context.Context, from haven.HostID, q peer.
 	}
 	memory := recovery.SavedMemory{VM: q.VM, Host: from, SavedAt: q.SavedAt, Managed: q.Managed}
 	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
-		if err := recovery.CheckSavedMemory(s, in, cfg, memory); err != nil {
-			answer = peer.ClaimAnswer{Refusal: err.Error(), InUse: errors.As(err, new(recovery.InUseError))}
-		}
+		answer.Refusal, answer.InUse = refusalFor(recovery.CheckSavedMemory(s, in, cfg, memory))
 	})
 	return answer, nil
 }
@@ -74,10 +72,8 @@ func acquire(ctx context.Context, lock chan struct{}) bool {
 // slower capacity check.
 func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refusal string, inUse bool, err error) {
 	// A refusal must not wait for slow commits: without an answer in time, the host may allow the start.
-	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
-		refusal, inUse = conflictOf(s, in, cfg, q)
-	})
-	if refusal != "" {
+	lookups, conflict := sv.checkWithLookups(ctx, m, q)
+	if refusal, inUse = refusalFor(conflict); refusal != "" {
 		return refusal, inUse, nil
 	}
 	if !acquire(ctx, sv.claiming) {
@@ -85,9 +81,17 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 	}
 	defer func() { <-sv.claiming }()
 	_ = sv.d.Consensus.SettleCommits(ctx) // If this fails, the claim is not confirmed below.
+	if len(lookups) > 0 {
+		// A VM that had ended may have been claimed again before this claim's turn.
+		lookups, conflict = sv.checkWithLookups(ctx, m, q)
+		if refusal, inUse = refusalFor(conflict); refusal != "" {
+			return refusal, inUse, nil
+		}
+	}
 	var shortage recovery.Shortage
 	if !q.Claim.Firmware { // With Firmware set, the host only confirms a restore for a claim that was already admitted.
 		shortage = sv.findShortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
+			s, in = lookups.Applied(s, in, cfg)
 			return recovery.PrepareAdmission(s, in, cfg, q.Claim)
 		})
 	}
@@ -100,7 +104,8 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		unheard := slices.ContainsFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { return !in.Hosts[id].Connected })
 		vm := s.VMs[c.VM]
 		c = withKnownDisks(s, q)
-		switch refusal, inUse = conflictOf(s, in, cfg, q); {
+		refusal, inUse = refusalFor(conflictOf(s, in, cfg, q, lookups))
+		switch {
 		case refusal != "": // Check this first: after a mere error, the host may allow the start.
 		case !s.IsLiveBoot(c.Host, c.Boot) || (unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin):
 			err = fmt.Errorf("the master is waiting for this or another host to register: %w", haven.ErrUnavailable)
@@ -138,10 +143,19 @@ func withKnownDisks(s *ledger.State, q peer.ClaimRequest) ledger.Claim {
 	return c
 }
 
-// conflictOf returns why a claim conflicts with the ledger, or "" if it does not or an operator has allowed the start.
-func conflictOf(s *ledger.State, in recovery.Input, cfg recovery.Config, q peer.ClaimRequest) (refusal string, inUse bool) {
+// conflictOf returns why a claim conflicts with the ledger, or nil if it does not or an operator has allowed the start.
+func conflictOf(s *ledger.State, in recovery.Input, cfg recovery.Config, q peer.ClaimRequest, lookups recovery.Lookups) error {
+	s, in = lookups.Applied(s, in, cfg)
 	conflict := recovery.CheckClaim(s, in, cfg, withKnownDisks(s, q), q.MigratedAway)
 	if conflict == nil || q.Override {
+		return nil
+	}
+	return conflict
+}
+
+// refusalFor returns the fields of a ClaimAnswer for a conflict, which may be nil.
+func refusalFor(conflict error) (refusal string, inUse bool) {
+	if conflict == nil {
 		return "", false
 	}
 	return conflict.Error(), errors.As(conflict, new(recovery.InUseError))

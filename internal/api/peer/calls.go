@@ -79,6 +79,7 @@ type Calls struct {
 
 	// The master to a host. A migration's source also calls FinishMigration.
 	Inventory        *Endpoint[uint64, haven.Inventory]
+	LookUp           *Endpoint[LookUpRequest, haven.Inventory]
 	Definition       *Endpoint[haven.VMID, DefinitionAnswer]
 	CopyDefinition   *Endpoint[haven.VMID, DefinitionAnswer] // of a VM that stays unprotected
 	Revise           *Endpoint[ReviseRequest, ReviseAnswer]
@@ -180,6 +181,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 func (c *Calls) addMastersCalls() {
 	const small, large = client.MaxSmallBytes, client.MaxAnswerBytes
 	c.Inventory = add[uint64, haven.Inventory](c, "GET "+PathInventory, 0, MaxInventoryBytes, decodeGeneration)
+	c.LookUp = add[LookUpRequest, haven.Inventory](c, "POST "+PathLookUp, small, small, lenient)
 	c.Definition = add[haven.VMID, DefinitionAnswer](c, "GET "+PathDefinition, 0, MaxOrderBytes, decodeVM)
 	c.CopyDefinition = add[haven.VMID, DefinitionAnswer](c, "GET "+PathCopyDefinition, 0, MaxOrderBytes, decodeVM)
 	c.Revise = add[ReviseRequest, ReviseAnswer](c, "POST "+PathRevise, MaxOrderBytes, MaxOrderBytes, strict)

@@ -15,6 +15,7 @@ const (
 	PathClaim  = "/v1/master/claim"
 	PathGuard  = "/v1/master/guard"
 	PathMemory = "/v1/master/memory"
+	PathLookUp = "/v1/agent/look-up"
 )
 
 // ClaimRequest asks whether a VM may be started by hand on the calling host.
@@ -72,6 +73,13 @@ type MemoryRequest struct {
 	SavedAt time.Time `json:"saved_at,omitzero"`
 	// Managed is set if the file is the VM's managed-save image.
 	Managed bool `json:"managed,omitempty"`
+}
+
+// LookUpRequest asks a host about one VM that is in the way of a claim. The answer is an inventory with at most that VM.
+type LookUpRequest struct {
+	VM haven.VMID `json:"vm"`
+	// Generation is that of the master's ledger.
+	Generation uint64 `json:"generation"`
 }
 
 // GuardReport has the state of a host's start guard, and the checksum of its list of protected VMs.

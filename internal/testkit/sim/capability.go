@@ -108,6 +108,13 @@ func (h hypervisor) Inventory(ctx context.Context) (haven.Inventory, error) {
 	return h.v.Inventory(ctx)
 }
 
+func (h hypervisor) LookUp(ctx context.Context, id haven.VMID) (haven.Inventory, error) {
+	if err := h.l.pass(ctx, 2*time.Millisecond); err != nil {
+		return haven.Inventory{}, err
+	}
+	return h.v.LookUp(ctx, id)
+}
+
 func (h hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmrestart.Outcome, error) {
 	if err := h.l.gate(ctx); err != nil {
 		return vmrestart.Unclear, err

@@ -27,7 +27,7 @@ func (m *Machine) HookedStart(id haven.VMID, xml []byte, hook Hook) error {
 		return err
 	}
 	ended, info, xml, takes := make(chan struct{}), v.info, v.xml, m.startTakes+m.hookTakes
-	m.starting = ended
+	m.starting, m.startingVM = ended, id
 	m.w.mu.Unlock()
 	if err = hook(info, xml); err == nil {
 		<-time.After(takes)
@@ -63,9 +63,9 @@ func (m *Machine) SlowHook(takes time.Duration) {
 }
 
 // runSlowHook reports whether the machine has outlived the hook. The world is locked before and after it.
-func (m *Machine) runSlowHook() bool {
+func (m *Machine) runSlowHook(id haven.VMID) bool {
 	ended, takes := make(chan struct{}), m.hookTakes
-	m.starting = ended
+	m.starting, m.startingVM = ended, id
 	m.w.mu.Unlock()
 	<-time.After(takes)
 	m.w.mu.Lock()

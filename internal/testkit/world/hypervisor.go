@@ -86,7 +86,10 @@ func (m *Machine) Hypervisor() *Hypervisor {
 var errPowerless = errors.New("the machine has no power")
 
 // enter waits until the VM manager answers, and returns with the world locked.
-func (h *Hypervisor) enter(ctx context.Context) error {
+func (h *Hypervisor) enter(ctx context.Context) error { return h.enterFor(ctx, "") }
+
+// enterFor is enter for a call that locks only one VM, and so waits for no other VM's hook. "" stands for all VMs.
+func (h *Hypervisor) enterFor(ctx context.Context, id haven.VMID) error {
 	for {
 		h.m.w.mu.Lock()
 		if !h.m.on || h.m.boot != h.boot {
@@ -97,7 +100,10 @@ func (h *Hypervisor) enter(ctx context.Context) error {
 			h.m.w.mu.Unlock()
 			return errDown
 		}
-		hung := cmp.Or(h.m.hung, h.m.starting)
+		hung := h.m.hung
+		if id == "" || id == h.m.startingVM {
+			hung = cmp.Or(hung, h.m.starting)
+		}
 		if hung == nil {
 			return nil
 		}
@@ -116,15 +122,32 @@ func (h *Hypervisor) Inventory(ctx context.Context) (haven.Inventory, error) {
 		return haven.Inventory{Why: err.Error()}, err
 	}
 	defer h.m.w.mu.Unlock()
+	return h.inventoryOf(slices.Sorted(maps.Keys(h.m.vms))...), nil
+}
+
+// LookUp lists one VM.
+func (h *Hypervisor) LookUp(ctx context.Context, id haven.VMID) (haven.Inventory, error) {
+	if err := h.enterFor(ctx, id); err != nil {
+		return haven.Inventory{Why: err.Error()}, err
+	}
+	defer h.m.w.mu.Unlock()
+	return h.inventoryOf(id), nil
+}
+
+// inventoryOf lists those of the VMs that the machine has. The world is locked.
+func (h *Hypervisor) inventoryOf(ids ...haven.VMID) haven.Inventory {
 	inv := haven.Inventory{Host: h.m.id, Boot: h.boot, Complete: true}
-	for _, id := range slices.Sorted(maps.Keys(h.m.vms)) {
+	for _, id := range ids {
 		v := h.m.vms[id]
+		if v == nil {
+			continue
+		}
 		inv.VMs = append(inv.VMs, h.m.listed(v))
 		if v.info.State.Present() {
 			inv.Processes = append(inv.Processes, id)
 		}
 	}
-	return inv, nil
+	return inv
 }
 
 // Definition returns a VM's definition.
@@ -179,7 +202,7 @@ func (h *Hypervisor) start(v *vm, takes time.Duration, earlierStarts int, mayRes
 	if last := h.m.w.lastRun[v.info.ID]; last.Machine == h.m.id && last.How == ByUser && h.m.w.starts[v.info.ID] > earlierStarts {
 		return nil
 	}
-	if h.m.hookTakes > 0 && !h.m.runSlowHook() {
+	if h.m.hookTakes > 0 && !h.m.runSlowHook(v.info.ID) {
 		return errPowerless
 	}
 	if err := cmp.Or(h.m.refuses, h.m.unfit(v), h.m.denied(v.disks...)); err != nil {

@@ -121,6 +121,8 @@ type Machine struct {
 	hung chan struct{}
 	// starting is closed at the end of the HookedStart in progress; nil if there is none.
 	starting chan struct{}
+	// startingVM is the VM of that start. It is valid while starting is not nil.
+	startingVM haven.VMID
 	// startTakes is how long the VM manager needs for a start.
 	startTakes, moveTakes time.Duration
 	hookTakes             time.Duration // see SlowHook

@@ -28,6 +28,10 @@ func guardMutants() []mutant {
 			old: "others = append(others, g.claimed.Conflicts(w)...)", new: "", tests: "internal/recovery", only: "TestClaimIsRefusedWhileTheVMOrItsDiskMayBeInUse",
 		},
 		{
+			name: "a VM that its host has lost counts as deleted", promise: "P1", file: "internal/recovery/claims_lookups.go",
+			old: ".absentEverywhere():", new: ".absentEverywhere() && false:", tests: "internal/recovery", only: "TestDiskOfAVMThatHasJustEndedIsFree",
+		},
+		{
 			name: "a claim does not reserve its memory", promise: "P1", file: "internal/recovery/admission.go",
 			old: "maps.Copy(trial.Claims, s.Claims)", new: "", tests: "internal/recovery", only: "TestAdmission",
 		},

@@ -16,6 +16,8 @@ type Hypervisor interface {
 	DefinitionEditor
 	// StartDefined starts a VM as this host has it, and resumes its saved memory if there is any.
 	StartDefined(ctx context.Context, id haven.VMID) error
+	// LookUp returns an inventory with at most one VM. It answers also while libvirt waits for the hook of another.
+	LookUp(ctx context.Context, id haven.VMID) (haven.Inventory, error)
 	// Definition returns a VM's definition as its next start will use it.
 	Definition(ctx context.Context, id haven.VMID) ([]byte, error)
 	// Facts parses the definition of a VM on this host. An invalid policy is reported in the facts,
@@ -53,6 +55,21 @@ func (od *Orders) ServeInventory(ctx context.Context, _ haven.HostID, generation
 		}
 	}
 	return inv, nil
+}
+
+// ServeLookUp is like ServeInventory for one VM, but does not wait for this host's hook.
+func (od *Orders) ServeLookUp(ctx context.Context, _ haven.HostID, q peer.LookUpRequest) (haven.Inventory, error) {
+	if od.d.Hypervisor == nil {
+		return haven.Inventory{}, haven.ErrNotFound
+	}
+	if slices.Contains(od.Starting(q.Generation), q.VM) {
+		return haven.Inventory{Why: "a start may still be in progress"}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+	defer cancel()
+	inv, err := od.d.Hypervisor.LookUp(ctx, q.VM)
+	inv.Host, inv.Boot = od.d.Host, od.d.Boot
+	return inv, err
 }
 
 // ServeDefinition reads the definition of a VM that the master may protect.
