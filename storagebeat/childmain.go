@@ -15,8 +15,6 @@ import (
 	haven "github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/internal/sys/fileid"
-	"github.com/haven-ha/haven/internal/sys/imagechain"
-	"github.com/haven-ha/haven/internal/sys/imagelock"
 )
 
 // Probe is the result of reading the first block of a file or device.
@@ -113,14 +111,14 @@ func (c *childServer) serve(req request) response {
 		resp.Probe, err = probe(req.Path)
 	case req.Op == opStat:
 		resp.Attr, err = statFile(req.Path)
-	case req.Op == opIdentify:
-		resp.FileID, err = fileid.Of(req.Path)
+	case req.Op == opFiles:
+		resp.records, err = serveFiles(req)
 	case req.Op == opReach:
 		resp.Space, err = blockio.ProbeStorage(req.Path, req.Write)
-	case req.Op == opImages:
-		resp.Images, err = imagechain.Read(req.Path, req.Format)
-	case req.Op == opUsage:
-		resp.Usage, err = imagelock.UsageOf(req.Path)
+	case req.Op == opList:
+		resp.records, err = listImages(req.Path)
+	case req.Op == opExamine:
+		resp.records, err = examineImages(req.record)
 	case err == nil:
 		ctx, cancel := context.WithTimeout(context.Background(), req.Within)
 		defer cancel()

@@ -33,11 +33,11 @@ const (
 	opCheck op = "check"
 	opStat  op = "stat"
 
-	opIdentify op = "identify"
-	opImages   op = "images"
-	opUsage    op = "usage"
-	opReach    op = "reach"
-	opDelete   op = "delete"
+	opFiles   op = "files"
+	opList    op = "list"
+	opExamine op = "examine"
+	opReach   op = "reach"
+	opDelete  op = "delete"
 
 	opReadVote  op = "read vote"
 	opWriteVote op = "write vote"
@@ -50,7 +50,6 @@ type request struct {
 	Writer Writer         `json:"writer,omitempty"` // of a write
 	Slot   uint16         `json:"slot,omitempty"`   // of a write
 	Path   string         `json:"path,omitempty"`   // of an operation on a file
-	Format string         `json:"format,omitempty"` // of an image
 	Write  bool           `json:"write,omitempty"`  // whether opReach also tests write access
 	Hosts  []haven.HostID `json:"hosts,omitempty"`  // of a read; none for all
 	First  int            `json:"first,omitempty"`  // block of a vote
@@ -74,9 +73,6 @@ type response struct {
 	Check      *CheckReport    `json:"check,omitempty"`
 	Probe      *Probe          `json:"probe,omitempty"`
 	Attr       *FileAttr       `json:"attr,omitempty"`
-	FileID     string          `json:"file_id,omitempty"`
-	Images     ImageChain      `json:"images,omitzero"`
-	Usage      ImageUsage      `json:"usage,omitzero"`
 	Space      Space           `json:"space,omitzero"`
 
 	records []byte

@@ -96,6 +96,7 @@ func (c Cause) NeverStopsRoll() bool {
 	return slices.Contains([]Cause{
 		CauseRootNotSquashed,
 		CauseHeartbeatFull,
+		CauseOverlaySearch,
 		CauseDefinitionNotRecorded,
 		CausePowerLoss,
 		CauseHungShutdown,
@@ -136,6 +137,7 @@ const (
 const (
 	CauseVMStorage       Cause = "vm-storage-fails"
 	CauseStorageUnusable Cause = "storage-unusable"
+	CauseOverlaySearch   Cause = "overlay-search-unfinished"
 	CauseStorageServer   Cause = "host-serves-storage"
 	CauseStoreMirrored   Cause = "store-mirrored"
 	CauseStoreUnusable   Cause = "store-unusable"

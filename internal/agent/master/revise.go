@@ -56,10 +56,14 @@ func diskCheck(level int, vm *ledger.VM, target haven.HostID) *peer.DiskCheck {
 		return nil
 	}
 	ranThereLast := vm.Revision.Seen.Host == target && !vm.WentDownMigrating()
-	return &peer.DiskCheck{
+	check := &peer.DiskCheck{
 		Unused: source.Unused, Signs: switchSigns(vm),
 		RanFromLocalDefinition: ranThereLast && source.StoredSHA != "" && len(source.LiveOnly) == 0,
 	}
+	if freed := vm.Freed; freed != nil && level >= ledger.EvidenceLevel { // A refused or failed start frees the VM again.
+		check.Freed = fmt.Sprintf("%s %s %d", freed.By, freed.Boot, freed.At.UnixNano())
+	}
+	return check
 }
 
 // switchSigns returns the signs in the ledger that a VM has switched to other images.

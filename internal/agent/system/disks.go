@@ -11,15 +11,29 @@ import (
 )
 
 // realDisks finds a VM's disks in its libvirt definition, and reads them through this host's mounts.
-type realDisks struct{ *diskwatch.Reader }
+type realDisks struct {
+	*diskwatch.Reader
+	// searches has its own child processes, so that a large directory delays no check of a single disk.
+	searches *diskwatch.Reader
+}
+
+// Rest ends the idle child processes, and reports whether none remains.
+func (d realDisks) Rest() bool {
+	rested := d.searches.Rest()
+	return d.Reader.Rest() && rested
+}
 
 func (r Real) openDisks(timeout func() time.Duration, closers *[]func() error) (realDisks, error) {
 	reader, err := diskwatch.NewReader(r.StoreChild, timeout)
 	if err != nil {
 		return realDisks{}, fmt.Errorf("set up disk activity: %w", err)
 	}
-	*closers = append(*closers, reader.Close)
-	return realDisks{reader}, nil
+	searches, err := diskwatch.NewReader(r.StoreChild, timeout)
+	if err != nil {
+		return realDisks{}, fmt.Errorf("set up the search for overlays: %w", err)
+	}
+	*closers = append(*closers, reader.Close, searches.Close)
+	return realDisks{reader, searches}, nil
 }
 
 // Written lists the places that a VM may write to.

@@ -32,6 +32,7 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/diskhealth"
 	"github.com/haven-ha/haven/internal/hostinfo/guestobserver"
 	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
+	"github.com/haven-ha/haven/internal/hostinfo/overlaysearch"
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/icmp"
@@ -268,12 +269,17 @@ func (r Real) openHypervisor(d *agent.Deps, disks realDisks, closers *[]func() e
 	h.Probe = childProber{probe}
 	storage := storagewatch.NewSystem(r.StoreChild)
 	*closers = append(*closers, storage.Close)
+	overlays := overlaysearch.New(disks.searches)
 	h.Storage = storagewatch.New(storage, d.Live.IOTimeout)
+	h.Storage.RehearseSearches(overlays, disks.searches.Rest)
 	h.GuestNetworks = &guestNetworks{virt: virt}
 	h.GuestObserver = guestobserver.New(virt, dialOpenVSwitch, r.Log)
 	r.openVMParts(d, hyp, disks)
 	r.openGuard(d, virt, closers)
-	h.Revisions = revision.Host{ID: r.Host, Hypervisor: hyp, Images: disks, Needs: h.Needs, WritableDisks: h.WritableDisks, Uptime: d.Boottime, Log: r.Log}
+	h.Revisions = revision.Host{
+		ID: r.Host, Hypervisor: hyp, Images: disks, Overlays: overlays, Needs: h.Needs, WritableDisks: h.WritableDisks,
+		Uptime: d.Boottime, Log: r.Log,
+	}
 	d.OpenStore = storeset.ChildOpener(r.StoreChild, cfg.Cluster)
 	d.Stores, err = d.OpenStore.All(cfg) // A child starts with its first operation, and ends with the agent's Run.
 	return err

@@ -53,6 +53,8 @@ type DiskCheck struct {
 	RanFromLocalDefinition bool `json:"stored,omitempty"`
 	// Signs are those that the target cannot find on the storage.
 	Signs SwitchSigns `json:"signs,omitzero" level:"8"`
+	// Freed is equal for VMs that lost their owner together, so that one search of a directory serves them all.
+	Freed string `json:"freed,omitempty" level:"8"`
 }
 
 // SwitchSigns suggest that a VM switched to other images just before it went down, when its host could not report that.

@@ -41,6 +41,10 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 			b.note(Fail, p.Hosts, p.Detail, "The VM then gets I/O errors.", p.Fix+".")
 		case p.Cause == client.CauseHeartbeatFull && p.Level == client.LevelBlocking:
 			b.note(Fail, p.Hosts, p.Detail, "After a failure, a VM could start from old data.", p.Fix+".")
+		case p.Cause == client.CauseOverlaySearch && p.Level == client.LevelBlocking:
+			b.note(Fail, p.Hosts, p.Detail, "After a failure, a VM could start late, or from old data.", p.Fix+".")
+		case p.Cause == client.CauseOverlaySearch:
+			b.note(Warn, p.Hosts, p.Detail, "After a failure, a VM could start from old data.", p.Fix+".")
 		case p.Cause == client.CauseHungShutdown && p.Level == client.LevelBlocking:
 			b.note(Fail, p.Hosts, p.Detail, "VMs would stay down after a reboot that hangs.", p.Fix+".")
 		case p.Cause == client.CauseStoreMirrored:

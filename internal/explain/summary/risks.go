@@ -28,6 +28,8 @@ func ofProblem(p client.ReadinessProblem, happened string) client.Summary {
 		s.Title, s.Affected = "Storage depends on one hypervisor", "No VM is down because of this, but VMs may stall or stay down if that host fails or reboots."
 	case p.Cause == client.CauseHeartbeatFull:
 		s.Title, s.Affected = "Failover is at risk", "No VM is down because of this, but a VM could start from old data if that host fails."
+	case p.Cause == client.CauseOverlaySearch:
+		s.Title, s.Affected = "Failover is at risk", "No VM is down because of this, but a VM could start from old data after a failure."
 	case p.Cause == client.CauseStartGuard:
 		s.Title, s.Affected = "The start guard does not work", "No VM is down because of this, but a start by hand there could run a VM twice."
 	case p.Cause == client.CausePowerLoss:

@@ -1,5 +1,5 @@
 // Package storagewatch tests whether this host can use the storage that holds the disks of VMs, and
-// whether that is nearly full.
+// whether that is nearly full. It also rehearses the search for newer overlays in their directories.
 // It probes each mount or block device once, however many disks it holds and however many callers ask.
 package storagewatch
 
@@ -73,6 +73,8 @@ type Result struct {
 	Shortage Shortage `json:"shortage,omitzero"`
 	// Disks are the indexes of its disks in the argument of Check. They are omitted if it is OK and has no shortage.
 	Disks []int `json:"disks,omitempty"`
+	// Folders are its directories in which the search for newer overlays is not known to finish.
+	Folders []Folder `json:"folders,omitempty"`
 }
 
 // Location is where a disk is.
@@ -101,6 +103,8 @@ type Watcher struct {
 
 	mu     sync.Mutex
 	probes map[Storage]*probe // the latest of each storage
+	// rehearsals is nil unless RehearseSearches was called.
+	rehearsals *rehearsals
 }
 
 // probe is one test of a storage. Watcher.mu guards its fields.
@@ -157,6 +161,7 @@ func (w *Watcher) Check(ctx context.Context, disks []Disk) ([]Result, error) {
 	for i, p := range probes {
 		r := &results[i]
 		r.State, r.Shortage = p.state(time.Now()), p.shortage
+		w.addFolders(r, disks)
 		switch r.State {
 		case OK:
 			if !r.Shortage.Exists() {
@@ -167,6 +172,7 @@ func (w *Watcher) Check(ctx context.Context, disks []Disk) ([]Result, error) {
 		default:
 		}
 	}
+	w.beginRehearsals()
 	return results, w.ctx.Err() // A probe that was cut short says nothing about its storage.
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/natural"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -23,6 +24,8 @@ type Health struct {
 	OtherStorage map[haven.NeedCheck][]VM
 	// MissingDisks are the VMs whose disks it lacks, although other hosts have them.
 	MissingDisks []VM
+	// Searches are the directories in which its search for newer overlays is not known to finish.
+	Searches map[storagewatch.Folder]bool
 	// Overdue are the host's VMs for which, after a minute, no other host has answered whether it can start them.
 	Overdue []VM
 	// ProtectProblems are the host's VMs that should be protected, and whose definition the ledger cannot get.
@@ -64,6 +67,7 @@ func healthFindings(f Facts) (all []finding) {
 			warn(client.CauseStorageUnusable, "cannot find the disks of "+sortedNames(vms)+", which could not restart there",
 				"Mount or connect their storage on {host}, or leave it out of their allowed_hosts. For the paths: haven vms")
 		}
+		all = append(all, searchFindings(h.ID, h.Health.Searches)...)
 		for _, s := range h.Health.Stores {
 			// A host on which no store works at all is reported elsewhere, with the cause no-store.
 			if works, why := StoreWorks([]peer.StoreView{s}); works == haven.No && h.StoreWorks != haven.No {

@@ -9,6 +9,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/overlaysearch"
+	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/failover"
 )
@@ -33,6 +35,9 @@ func TestSetupFaultsAreNamed(t *testing.T) {
 		h.ActiveVMs = 230
 		h.Stores = []peer.StoreView{{Store: "s"}}
 	})
+	search := func(outlook overlaysearch.Outlook) change {
+		return onB(func(h *failover.Host) { h.Health.AddSearch(storagewatch.Folder{Path: "/nas/vms", Outlook: outlook}) })
+	}
 	moved := allOf(
 		onB(func(h *failover.Host) { h.Setup = peer.Setup{MissingAddress: "10.0.0.2", NewAddress: "10.0.0.99"} }),
 		withHostFacts("b", func(h *recovery.HostFacts) { h.Behind, h.AddressMissing = true, true }))
@@ -52,6 +57,9 @@ func TestSetupFaultsAreNamed(t *testing.T) {
 		{broken("ab", "bc", "ca"), client.CauseMTU, false, "between a and b and 2 more pairs of hosts", "jumbo frames"},
 		{onB(func(h *failover.Host) { h.Setup.UnsquashedMounts = []string{"/nas"} }), client.CauseRootNotSquashed, false, "b: /nas is exported without root_squash", "qemu.conf on b"},
 		{crowded, client.CauseHeartbeatFull, false, "b: its heartbeats have no room for the checksums of 230 VMs", "until b runs at most 229"},
+		{search(overlaysearch.TooSlow), client.CauseOverlaySearch, false, "b: the search for newer overlays in /nas/vms takes too long", "Move other files"},
+		{search(overlaysearch.Denied), client.CauseOverlaySearch, true, "b: root may not list /nas/vms", "chmod o+rx"},
+		{search(overlaysearch.Untested), client.CauseOverlaySearch, true, "b: it is not known yet", "Wait"},
 		{moved, client.CauseAddressMissing, false, "b: no interface has its configured address, 10.0.0.2", "haven host set-address b 10.0.0.99"},
 		{onB(func(h *failover.Host) { h.Stores = []peer.StoreView{{Store: "s", Mirror: "DRBD"}} }), client.CauseStoreMirrored, true, "b: store s is on DRBD", "store add"},
 	} {

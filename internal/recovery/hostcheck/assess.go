@@ -30,6 +30,8 @@ type Assessment struct {
 	OwnStorage haven.NeedCheck
 	// Storage lists the other hosts that cannot use its disks.
 	Storage []StorageProblem
+	// Searches lists where the search for newer overlays of its disks is not known to finish.
+	Searches []SearchProblem
 
 	checked []haven.HostID          // its owner, and then the hosts that meet every need
 	lacks   map[haven.HostID]string // hosts that do not, or could not tell, with the reason
@@ -113,6 +115,7 @@ func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID,
 		switch met {
 		case haven.Yes:
 			a.checked = append(a.checked, host)
+			a.Searches = append(a.Searches, sv.searchProblems(s, host, vm)...)
 		case haven.Unknown:
 			unknown++
 			if overdue {
@@ -286,14 +289,14 @@ func Restrict(o *recovery.PlanningInput, s *ledger.State, all map[haven.VMID]Ass
 	}
 }
 
-// notes describes how the VM would be changed on some hosts.
+// notes describes how the start of the VM would differ on some hosts.
 func (a Assessment) notes() (notes []string) {
 	for _, p := range a.Problems {
 		if p.Optional {
 			notes = append(notes, fmt.Sprintf("on %s it starts with an empty drive: %s", plain.Join(p.Hosts), haven.NeedCheck{Problem: p.Problem, Fix: p.Fix}))
 		}
 	}
-	return notes
+	return append(notes, searchNotes(a.Searches)...)
 }
 
 // WithoutUnchecked returns vms without those whose ability to fail over has not been checked yet.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/hostinfo/overlaysearch"
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
@@ -44,6 +45,8 @@ type storageAnswer struct {
 	doubted bool
 	// present are the mounts and devices on which it has disks.
 	present map[storagewatch.Storage]bool
+	// folders are the directories in which its search for newer overlays is not known to finish.
+	folders map[string]overlaysearch.Outlook
 }
 
 // StorageQuestions returns, for each host that runs a VM or could take one, the disks that it should test. urgent
@@ -114,8 +117,9 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	next := storageAnswer{asked: q.At, faults: recovery.StorageFaults{}, present: map[storagewatch.Storage]bool{}}
 	if answered {
 		sv.shortages.Store(q.Host, shortagesIn(q, results))
+		next.folders = foldersIn(results)
 	} else {
-		next.present = last.present
+		next.present, next.folders = last.present, last.folders
 		for _, disk := range q.Disks {
 			next.faults[disk.Path] = recovery.StorageFault{Problem: "the storage test gets no answer", Fix: unanswered().Fix}
 		}
@@ -145,7 +149,7 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 		sv.nextDue = time.Time{}
 	}
 	a.storage = next
-	if maps.Equal(last.faults, next.faults) {
+	if maps.Equal(last.faults, next.faults) && maps.Equal(last.folders, next.folders) {
 		return false
 	}
 	sv.assessed = assessed{}

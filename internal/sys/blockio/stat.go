@@ -34,6 +34,20 @@ func (a Attr) SameFile(b Attr) bool { return a.Dev == b.Dev && a.Ino == b.Ino }
 // libvirt it follows symbolic links, and it does not open the file. A file system that caches on its
 // server or in user space may still return old values.
 func Stat(path string) (Attr, error) {
+	attr, err := StatFile(path)
+	if err != nil {
+		return Attr{}, err
+	}
+	name, local, err := FileSystem(path)
+	if err != nil {
+		return Attr{}, err
+	}
+	attr.FileSystem, attr.Shared = name, !local && shared(name)
+	return attr, nil
+}
+
+// StatFile is Stat without FileSystem and Shared, which cost a second request to the storage.
+func StatFile(path string) (Attr, error) {
 	var st unix.Statx_t
 	const want = unix.STATX_TYPE | unix.STATX_INO | unix.STATX_SIZE | unix.STATX_BLOCKS | unix.STATX_MTIME | unix.STATX_CTIME
 	if err := unix.Statx(unix.AT_FDCWD, path, unix.AT_STATX_FORCE_SYNC, want|unix.STATX_UID, &st); err != nil {
@@ -42,14 +56,10 @@ func Stat(path string) (Attr, error) {
 	if st.Mask&want != want {
 		return Attr{}, fmt.Errorf("stat %s: the file system returned only attributes 0x%x of 0x%x", path, st.Mask, want)
 	}
-	name, local, err := FileSystem(path)
-	if err != nil {
-		return Attr{}, err
-	}
 	return Attr{
 		Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino, Size: st.Size, Blocks: st.Blocks, Owner: st.Uid,
 		MTime: st.Mtime.Sec*1e9 + int64(st.Mtime.Nsec), CTime: st.Ctime.Sec*1e9 + int64(st.Ctime.Nsec),
-		Regular: st.Mode&unix.S_IFMT == unix.S_IFREG, FileSystem: name, Shared: !local && shared(name),
+		Regular: st.Mode&unix.S_IFMT == unix.S_IFREG,
 	}, nil
 }
 

@@ -1,32 +1,19 @@
-// Package imagechain finds the backing files of a disk image, and the qcow2 overlays in its
-// directory that are based on it. It may block for as long as the storage does, so the agent runs it
-// in a child process.
+// Package imagechain reads the backing files of disk images: of one image, or of many files in a directory at once.
+// It may block for as long as the storage does, so the agent runs it in a child process.
 package imagechain
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"sync/atomic"
-	"time"
 
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-const (
-	maxDepth    = 200 // libvirt accepts no longer backing chain
-	maxOverlays = 64
-	// readers is how many files of a directory are examined at once, and searchLimit for how long.
-	readers     = 16
-	searchLimit = time.Second
-	// An overlay is created shortly before the last write to its backing file. Older ones are not opened.
-	createdWithin = time.Minute
-)
+const maxDepth = 200 // libvirt accepts no longer backing chain
 
 // Image is one file of a chain.
 type Image struct {
@@ -37,18 +24,22 @@ type Image struct {
 	Modified int64 `json:"modified,omitempty"`
 }
 
-// Chain is an image and its relatives.
+// ID identifies a file on this host, while its file system stays mounted.
+type ID struct {
+	Dev uint64 `json:"dev"`
+	Ino uint64 `json:"ino"`
+}
+
+// Chain is an image and its backing files.
 type Chain struct {
 	Image
+	// ID is zero unless the image is a regular file.
+	ID ID `json:"id,omitzero"`
 	// Empty is set for an overlay that is too small to hold any data.
 	Empty bool `json:"empty,omitempty"`
 	// Backing lists its backing files, nearest first. Complete is set if it needs no other file.
 	Backing  []Image `json:"backing,omitempty"`
 	Complete bool    `json:"complete,omitempty"`
-	// Overlays lists the recently modified images that are based on it, directly or not, newest
-	// first. A guest's raw disk can pose as one. Unsearched says why there may be more.
-	Overlays   []Image `json:"overlays,omitempty"`
-	Unsearched string  `json:"unsearched,omitempty"`
 }
 
 // Read examines the image at an absolute path. Only the format "qcow2" has its header read, because a
@@ -57,29 +48,48 @@ func Read(path, format string) (Chain, error) {
 	if !filepath.IsAbs(path) {
 		return Chain{}, fmt.Errorf("examine image %q: path is not absolute", path)
 	}
-	top, err := stat(path, format)
+	r := newReader(System{})
+	top, err := r.stat(path, format)
 	if err != nil {
 		return Chain{}, err
 	}
 	c := Chain{Image: top.Image}
-	below, err := backingFiles(top)
+	if top.attr.Regular {
+		c.ID = top.id()
+	}
+	below, err := r.backingFiles(top)
 	c.Complete = err == nil
 	if len(below) > 0 {
 		const metadataClusters = 4 // header, refcount table, refcount block, L1 table
-		h, err := headerOf(path)
-		c.Empty = err == nil && !h.hasDataFile && top.attr.Size <= metadataClusters<<h.clusterBits
+		h, err := r.header(top)
+		c.Empty = err == nil && !h.HasDataFile && top.attr.Size <= metadataClusters<<h.ClusterBits
 	}
 	for _, f := range below {
 		c.Backing = append(c.Backing, f.Image)
 	}
-	if top.attr.Regular {
-		if c.Overlays, err = overlays(top); err != nil {
-			c.Unsearched = err.Error()
-		}
-	}
-	slices.SortFunc(c.Overlays, func(a, b Image) int { return cmp.Or(cmp.Compare(b.Modified, a.Modified), cmp.Compare(a.Path, b.Path)) })
-	c.Overlays = c.Overlays[:min(len(c.Overlays), maxOverlays)]
 	return c, nil
+}
+
+// Files reads from the storage.
+type Files interface {
+	Stat(path string) (blockio.Attr, error)
+	Header(path string) (Header, error)
+}
+
+// System is the Files of this host.
+type System struct{}
+
+// Stat returns a file's attributes, past this host's cache.
+func (System) Stat(path string) (blockio.Attr, error) { return blockio.StatFile(path) }
+
+// Header opens a file for reading, and returns its header.
+func (System) Header(path string) (Header, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return Header{}, err
+	}
+	defer func() { _ = f.Close() }()
+	return readHeader(f)
 }
 
 type file struct {
@@ -87,37 +97,37 @@ type file struct {
 	attr blockio.Attr
 }
 
-func (f file) same(g file) bool { return f.attr.Dev == g.attr.Dev && f.attr.Ino == g.attr.Ino }
+func (f file) id() ID { return ID{f.attr.Dev, f.attr.Ino} }
 
-func stat(path, format string) (file, error) {
-	attr, err := blockio.Stat(path)
-	f := file{Image{Path: path, Format: format}, attr}
-	if attr.Regular {
-		f.Modified = attr.MTime
-	}
-	return f, err
+func (f file) same(g file) bool { return f.id() == g.id() }
+
+func (f file) version() Version {
+	return Version{ID: f.id(), Size: f.attr.Size, Modified: f.attr.MTime, Changed: f.attr.CTime}
 }
+
+// hasHeader reports whether a file is safe to open and long enough. A guest may have written the header that
+// names it. Files in /proc, whose reads can block, have no size.
+func (f file) hasHeader() bool { return f.attr.Regular && f.attr.Size >= headerLengthV2 }
 
 var errIncomplete = errors.New("the image needs files that cannot be listed")
 
 // backingFiles returns the files below an image. With an error there may be more.
-func backingFiles(f file) (below []file, incomplete error) {
+func (r *reader) backingFiles(f file) (below []file, incomplete error) {
 	for f.Format != "raw" {
-		// A guest may have written the header that led here. Files in /proc, whose reads can block, have no size.
-		if f.Format != "qcow2" || !f.attr.Regular || f.attr.Size < headerLengthV2 || len(below) == maxDepth {
+		if f.Format != "qcow2" || !f.hasHeader() || len(below) == maxDepth {
 			return below, errIncomplete
 		}
-		h, err := headerOf(f.Path)
-		if h.hasDataFile {
+		h, err := r.header(f)
+		if h.HasDataFile || !h.Qcow2 {
 			incomplete = errIncomplete
 		}
-		if err != nil || h.backing == "" {
+		if err != nil || h.Backing == "" {
 			return below, cmp.Or(err, incomplete)
 		}
-		if !filepath.IsAbs(h.backing) {
-			h.backing = filepath.Join(filepath.Dir(f.Path), h.backing)
+		if !filepath.IsAbs(h.Backing) {
+			h.Backing = filepath.Join(filepath.Dir(f.Path), h.Backing)
 		}
-		if f, err = stat(h.backing, h.backingFormat); err != nil {
+		if f, err = r.stat(h.Backing, h.BackingFormat); err != nil {
 			return below, err
 		}
 		if slices.ContainsFunc(below, f.same) {
@@ -126,80 +136,4 @@ func backingFiles(f file) (below []file, incomplete error) {
 		below = append(below, f)
 	}
 	return below, incomplete
-}
-
-func headerOf(path string) (header, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return header{}, err
-	}
-	defer func() { _ = f.Close() }()
-	return readHeader(f)
-}
-
-// overlays searches the directory of an image. A file that hangs does not hide the others; its reader
-// ends with the process.
-func overlays(base file) (found []Image, err error) {
-	dir := filepath.Dir(base.Path)
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, err
-	}
-	paths := make(chan string, len(entries))
-	for _, likely := range []bool{true, false} {
-		for _, e := range entries {
-			if path := filepath.Join(dir, e.Name()); namedAfter(path, base.Path) == likely {
-				paths <- path
-			}
-		}
-	}
-	close(paths)
-	var stop atomic.Bool
-	defer stop.Store(true)
-	results := make(chan Image, len(entries))
-	for range min(readers, len(entries)) {
-		go func() {
-			for path := range paths {
-				if !stop.Load() {
-					results <- asOverlay(path, base)
-				}
-			}
-		}()
-	}
-	limit := time.NewTimer(searchLimit)
-	defer limit.Stop()
-	for done := range entries {
-		select {
-		case image := <-results:
-			if image.Path != "" {
-				found = append(found, image)
-			}
-		case <-limit.C:
-			return found, fmt.Errorf("only %d of the %d files in %s could be read within %s", done, len(entries), dir, searchLimit)
-		}
-	}
-	return found, nil
-}
-
-// asOverlay describes the file at path if it is a recent overlay of base, and otherwise returns nothing.
-func asOverlay(path string, base file) Image {
-	f, err := stat(path, "qcow2")
-	if err != nil || !f.attr.Regular || f.same(base) || f.Modified < base.Modified-int64(createdWithin) {
-		return Image{}
-	}
-	below, err := backingFiles(f)
-	switch {
-	case slices.ContainsFunc(below, base.same):
-		return f.Image
-	case errors.Is(err, fs.ErrPermission) && namedAfter(path, base.Path): // as with root_squash
-		return Image{Path: path, Modified: f.Modified}
-	}
-	return Image{}
-}
-
-// namedAfter reports whether path has the name that libvirt gives an overlay of base: it replaces the
-// extension with the name of the snapshot.
-func namedAfter(path, base string) bool {
-	stem := func(p string) string { return strings.TrimSuffix(filepath.Base(p), filepath.Ext(p)) }
-	return stem(path) == stem(base)
 }

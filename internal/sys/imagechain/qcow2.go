@@ -16,32 +16,34 @@ const (
 	offHeaderLength  = 100 // from version 3 on
 	headerLengthV2   = 72
 	maxBackingName   = 1023
+	maxFormatName    = 15
 	extBackingFormat = 0xe2792aca
 	extDataFile      = 0x44415441
 	// headerBytes covers the header and the extensions that QEMU writes.
 	headerBytes = 4096
 )
 
-var errNotQcow2 = errors.New("not a qcow2 image")
-
-// header is what a qcow2 image says about other files.
-type header struct {
-	backing, backingFormat string
-	hasDataFile            bool
-	clusterBits            uint32
+// Header is what an image says about other files.
+type Header struct {
+	// Qcow2 is false for a file of any other format. The other fields are then empty.
+	Qcow2                  bool
+	Backing, BackingFormat string
+	HasDataFile            bool
+	ClusterBits            uint32
 }
 
-func readHeader(r io.ReaderAt) (h header, err error) {
+func readHeader(r io.ReaderAt) (h Header, err error) {
 	head := make([]byte, headerBytes)
 	n, err := r.ReadAt(head, 0)
-	if err != nil && !errors.Is(err, io.EOF) {
+	if ignoreEOF(err) != nil {
 		return h, err
 	}
 	if n < headerLengthV2 || string(head[:len(qcow2Magic)]) != qcow2Magic {
-		return h, errNotQcow2
+		return Header{}, nil
 	}
 	be, at := binary.BigEndian, uint64(headerLengthV2)
-	h.clusterBits = be.Uint32(head[offClusterBits:])
+	h.Qcow2 = true
+	h.ClusterBits = be.Uint32(head[offClusterBits:])
 	if be.Uint32(head[offVersion:]) >= 3 {
 		at = uint64(be.Uint32(head[offHeaderLength:]))
 	}
@@ -52,9 +54,9 @@ func readHeader(r io.ReaderAt) (h header, err error) {
 		}
 		switch kind {
 		case extBackingFormat:
-			h.backingFormat = string(head[at : at+size])
+			h.BackingFormat = string(head[at : at+min(size, maxFormatName)])
 		case extDataFile:
-			h.hasDataFile = true
+			h.HasDataFile = true
 		}
 		at += (size + 7) &^ 7
 	}
@@ -63,12 +65,19 @@ func readHeader(r io.ReaderAt) (h header, err error) {
 		return h, nil
 	}
 	if offset < 0 || size > maxBackingName {
-		return header{}, errNotQcow2
+		return Header{}, nil
 	}
 	name := make([]byte, size)
 	if n, err := r.ReadAt(name, offset); n < len(name) {
-		return header{}, err
+		return Header{}, ignoreEOF(err)
 	}
-	h.backing = string(name)
+	h.Backing = string(name)
 	return h, nil
+}
+
+func ignoreEOF(err error) error {
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
 }

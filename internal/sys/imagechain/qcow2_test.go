@@ -15,14 +15,14 @@ func FuzzHeader(f *testing.F) {
 	}
 	copy(image[112:], "raw")
 	copy(image[200:], "base")
-	if h, err := readHeader(bytes.NewReader(image)); err != nil || h.backing != "base" || h.backingFormat != "raw" {
+	if h, err := readHeader(bytes.NewReader(image)); err != nil || h.Backing != "base" || h.BackingFormat != "raw" {
 		f.Fatalf("read %+v, %v", h, err)
 	}
 	f.Add(image)
 	f.Add(image[:202])
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if h, _ := readHeader(bytes.NewReader(data)); len(h.backing) > maxBackingName || !bytes.Contains(data, []byte(h.backing)) {
-			t.Errorf("backing file %q", h.backing)
+		if h, _ := readHeader(bytes.NewReader(data)); len(h.Backing) > maxBackingName || !bytes.Contains(data, []byte(h.Backing)) {
+			t.Errorf("backing file %q", h.Backing)
 		}
 	})
 }

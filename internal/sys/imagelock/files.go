@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -32,6 +33,9 @@ const (
 
 // metadataWait bounds the wait for a libvirtd that is changing an owner right now.
 const metadataWait = 2 * time.Second
+
+// testsAtOnce is how many images InUse tests concurrently. Each takes several requests to the storage.
+const testsAtOnce = 64
 
 // Files works on the images in the calling process, and blocks while their storage hangs.
 type Files struct {
@@ -88,18 +92,28 @@ func owner(file *os.File) (uid, gid int, err error) {
 // InUse returns the first image on shared storage whose locks would make QEMU refuse a writer, or
 // "". It takes no lock, and passes over images that it cannot test or that belong to root.
 func (f Files) InUse(_ context.Context, paths []string) (string, error) {
-	for _, path := range paths {
-		img, _ := f.openAtRisk(path, os.O_RDONLY) // libvirt will report what is wrong with it.
-		if img == nil {
-			continue
+	for batch := range slices.Chunk(paths, testsAtOnce) {
+		used := make([]chan bool, len(batch))
+		for i, path := range batch {
+			used[i] = make(chan bool, 1)
+			go func() { used[i] <- f.inUse(path) }() // One that hangs ends with the process.
 		}
-		used := img.locked(writingByte) || img.locked(noWritersByte)
-		_ = img.Close() // Nothing was written.
-		if used {
-			return path, nil
+		for i, path := range batch {
+			if <-used[i] {
+				return path, nil
+			}
 		}
 	}
 	return "", nil
+}
+
+func (f Files) inUse(path string) bool {
+	img, _ := f.openAtRisk(path, os.O_RDONLY) // libvirt will report what is wrong with it.
+	if img == nil {
+		return false
+	}
+	defer func() { _ = img.Close() }() // Nothing was written.
+	return img.locked(writingByte) || img.locked(noWritersByte)
 }
 
 func (img *image) locked(offset int64) bool {

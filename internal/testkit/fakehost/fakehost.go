@@ -64,7 +64,8 @@ func (h Host) Hypervisor(d *agent.Deps) *agent.Hypervisor {
 		Usage:      idleUsage(h.Machine),
 		Starts:     vmstart.Host{Hypervisor: virt, Needs: virt, Firmware: state, Files: h.Storage, Prober: h.Storage, Log: d.Log},
 		Revisions: revision.Host{
-			ID: d.Host, Hypervisor: virt, Images: virt, Needs: virt, WritableDisks: virt.WritableDisks, Uptime: d.Boottime, Log: d.Log,
+			ID: d.Host, Hypervisor: virt, Images: virt, Overlays: virt, Needs: virt, WritableDisks: virt.WritableDisks,
+			Uptime: d.Boottime, Log: d.Log,
 		},
 		Guard: &startguard.Host{
 			HasSavedMemory: h.Machine.HasSavedMemory,

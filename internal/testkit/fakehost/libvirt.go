@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/hostinfo/overlaysearch"
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/sys/diskid"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
@@ -109,6 +110,17 @@ func (a adapter) ReadImageChain(ctx context.Context, path, _ string) (imagechain
 		return imagechain.Chain{}, err
 	}
 	return a.machine.ImageChain(path)
+}
+
+// Overlays finds the overlays of images. The search always finishes.
+func (a adapter) Overlays(_ context.Context, q overlaysearch.Query) (overlaysearch.Result, error) {
+	found := overlaysearch.Result{Overlays: map[string][]imagechain.Image{}}
+	for _, disk := range q.Disks {
+		if disk.Path != "" {
+			found.Overlays[disk.Path] = a.machine.Overlays(disk.Path)
+		}
+	}
+	return found, nil
 }
 
 // ReadImageUsage tests the locks of an image.

@@ -200,32 +200,42 @@ func (m *Machine) UserDefine(xml []byte) bool {
 	return true
 }
 
-// ImageChain returns an image with its backing files and its overlays, newest first as in [imagechain.Read].
+// ImageChain returns an image with its backing files, as in [imagechain.Read].
 func (m *Machine) ImageChain(disk string) (imagechain.Chain, error) {
 	w := m.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	describe := func(p string) imagechain.Image {
-		return imagechain.Image{Path: p, Format: w.images[p].format(), Modified: w.images[p].modified}
-	}
-	backing := func(p string) (all []imagechain.Image) {
-		for !w.images[p].deleted && w.images[p].backing != "" {
-			p = w.images[p].backing
-			all = append(all, describe(p))
-		}
-		return all
-	}
 	if w.images[disk].deleted {
 		return imagechain.Chain{}, fmt.Errorf("open %s: %w", disk, fs.ErrNotExist)
 	}
-	c := imagechain.Chain{Image: describe(disk), Backing: backing(disk), Complete: true}
+	return imagechain.Chain{Image: w.describeImage(disk), Backing: w.backingFiles(disk), Complete: true}, nil
+}
+
+// Overlays returns the overlays of an image, newest first.
+func (m *Machine) Overlays(disk string) (all []imagechain.Image) {
+	w := m.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	for _, p := range slices.Sorted(maps.Keys(w.images)) {
-		if slices.Contains(backing(p), c.Image) || w.images[p].posesOn == disk {
-			c.Overlays = append(c.Overlays, describe(p))
+		if slices.Contains(w.backingFiles(p), w.describeImage(disk)) || w.images[p].posesOn == disk {
+			all = append(all, w.describeImage(p))
 		}
 	}
-	slices.SortStableFunc(c.Overlays, func(a, b imagechain.Image) int { return cmp.Compare(b.Modified, a.Modified) })
-	return c, nil
+	slices.SortStableFunc(all, func(a, b imagechain.Image) int { return cmp.Compare(b.Modified, a.Modified) })
+	return all
+}
+
+// describeImage and backingFiles need the world locked.
+func (w *World) describeImage(p string) imagechain.Image {
+	return imagechain.Image{Path: p, Format: w.images[p].format(), Modified: w.images[p].modified}
+}
+
+func (w *World) backingFiles(p string) (all []imagechain.Image) {
+	for !w.images[p].deleted && w.images[p].backing != "" {
+		p = w.images[p].backing
+		all = append(all, w.describeImage(p))
+	}
+	return all
 }
 
 // ImageUsage returns QEMU's locks on an image, as in [imagelock.UsageOf]. Each directory is a mount. A world without

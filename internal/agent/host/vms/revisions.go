@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
@@ -18,7 +19,7 @@ type Revisions interface {
 	Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnswer, error)
 	BackingFiles(ctx context.Context, xml []byte) []haven.WritableDisk
 	SaveStored(ctx context.Context, id haven.VMID) error
-	CheckDisks(ctx context.Context, o haven.Order, xml []byte, check peer.DiskCheck, lookUp peer.ImageLookup) error
+	CheckDisks(ctx context.Context, o haven.Order, xml []byte, check peer.DiskCheck, lookUp peer.ImageLookup) (notes []string, err error)
 	CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string, lookUp peer.ImageLookup) error
 	TestLocks(ctx context.Context, images []string) peer.ImageLocks
 }
@@ -94,18 +95,21 @@ type checkedStart struct {
 	d       *Deps
 	request peer.OrderRequest
 	checked bool
+	notes   []string // of the check
 }
 
 func (s *checkedStart) Prepare(ctx context.Context) error {
 	if err := s.Starter.Prepare(ctx); err != nil {
 		return err
 	}
-	return s.check(ctx)
+	return s.check(ctx, *s.request.Start.CheckDisks)
 }
 
 func (s *checkedStart) Start(ctx context.Context) (vmrestart.Outcome, []string, error) {
 	if !s.checked { // This is a retry without Prepare. The first attempt may have run the VM, which may have switched disks.
-		err := s.check(ctx)
+		check := *s.request.Start.CheckDisks
+		check.Freed = ""
+		err := s.check(ctx, check)
 		if errors.Is(err, vmrestart.ErrSuperseded) {
 			err = fmt.Errorf("%w; check the VM's disks on %s, and start it there with virsh", vmrestart.ErrSuperseded, s.d.Host)
 		}
@@ -113,12 +117,13 @@ func (s *checkedStart) Start(ctx context.Context) (vmrestart.Outcome, []string, 
 			return vmrestart.Failed, nil, fmt.Errorf("%w: %w", haven.ErrUnavailable, err)
 		}
 	}
-	return s.Starter.Start(ctx)
+	outcome, notes, err := s.Starter.Start(ctx)
+	return outcome, slices.Concat(s.notes, notes), err
 }
 
-func (s *checkedStart) check(ctx context.Context) error {
+func (s *checkedStart) check(ctx context.Context, check peer.DiskCheck) (err error) {
 	defer s.d.DiskProbe.Reads.MarkUsed()
-	err := s.d.Revisions.CheckDisks(ctx, s.request.Order, s.request.XML, *s.request.Start.CheckDisks, s.d.foreignImages)
+	s.notes, err = s.d.Revisions.CheckDisks(ctx, s.request.Order, s.request.XML, check, s.d.foreignImages)
 	s.checked = err == nil
 	return err
 }

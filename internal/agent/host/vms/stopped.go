@@ -137,7 +137,7 @@ func (st *StoppedVMs) prepare(ctx context.Context, q *peer.ReceiveRequest) error
 		q.XML = prepared.Definition()
 	}
 	if err == nil && q.Details.CheckDisks != nil {
-		err = st.d.Revisions.CheckDisks(ctx, vm, q.XML, *q.Details.CheckDisks, st.d.foreignImages)
+		_, err = st.d.Revisions.CheckDisks(ctx, vm, q.XML, *q.Details.CheckDisks, st.d.foreignImages)
 	}
 	if errors.Is(err, vmrestart.ErrSuperseded) { // Replace the error, whose advice only suits a VM that waits for a restart.
 		return fmt.Errorf("the storage has newer images than the VM's recorded disks; bring its host back, or run 'haven vm start %s' and follow its advice", plain.ShellQuote(q.Name))

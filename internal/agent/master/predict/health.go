@@ -44,6 +44,11 @@ func (pl *Planner) addHealth(m *master.Term, hosts []failover.Host) {
 				h.Overdue = append(h.Overdue, vm)
 			}
 		}
+		for _, p := range a.Searches {
+			if h := health[p.Host]; h != nil {
+				h.AddSearch(p.Folder)
+			}
+		}
 		for _, p := range a.Storage {
 			switch h := health[p.Host]; {
 			case h == nil:

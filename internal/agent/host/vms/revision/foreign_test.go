@@ -39,7 +39,8 @@ func TestHeaderInAnotherGuestsDiskHoldsNoStart(t *testing.T) {
 	p.write(guest)
 	xml := p.xml(1, "a.img")
 	check := func(lookUp peer.ImageLookup) error {
-		return h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, xml, peer.DiskCheck{}, lookUp)
+		_, err := h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, xml, peer.DiskCheck{}, lookUp)
+		return err
 	}
 	must.NoError(p.t, check(foreignImages(guest)))
 	must.NoError(p.t, h.CheckHandStart(t.Context(), xml, peer.LastRun{Disks: p.sum("a.img")}, "virsh start db", foreignImages(guest)))

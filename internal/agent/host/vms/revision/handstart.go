@@ -35,7 +35,7 @@ func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun,
 			return unknownDisksError(last)
 		}
 	}
-	found, err := h.unexplainedImages(ctx, known, last.Unused, lookUp)
+	found, _, err := h.unexplainedImages(ctx, known, peer.DiskCheck{Unused: last.Unused}, lookUp)
 	if err != nil && !last.Confirmed {
 		return fmt.Errorf("it last ran on %s, and Haven cannot check here whether it switched to other disks: %w. Check this host's storage, and try again", last.Host, err)
 	}

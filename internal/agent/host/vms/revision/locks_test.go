@@ -115,7 +115,8 @@ func TestSignsOfASwitchRefuseTheOldImageOnly(t *testing.T) {
 		"a missing lock": {Unlocked: p.paths("a.img")},
 	} {
 		check := func(disk string) error {
-			return h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, p.xml(1, disk), peer.DiskCheck{Signs: signs}, foreignImages())
+			_, err := h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, p.xml(1, disk), peer.DiskCheck{Signs: signs}, foreignImages())
+			return err
 		}
 		if err := check("a.img"); !errors.Is(err, vmrestart.ErrSuperseded) {
 			t.Errorf("%s: the start from the old image: %v", name, err)

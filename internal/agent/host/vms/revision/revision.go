@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/hostinfo/overlaysearch"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
 	"github.com/haven-ha/haven/internal/sys/imagelock"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -33,6 +34,11 @@ type Images interface {
 	ReadImageUsage(ctx context.Context, path string) (imagelock.Usage, error)
 }
 
+// Overlays finds the overlays of disks; see package overlaysearch.
+type Overlays interface {
+	Overlays(ctx context.Context, q overlaysearch.Query) (overlaysearch.Result, error)
+}
+
 // Needs lists what a definition requires of a host.
 type Needs interface {
 	Of(ctx context.Context, xml []byte) ([]haven.Need, error)
@@ -43,6 +49,7 @@ type Host struct {
 	ID         haven.HostID
 	Hypervisor Hypervisor
 	Images     Images
+	Overlays   Overlays
 	Needs      Needs // used only for VMs whose needs were listed
 	Uptime     func() time.Duration
 	Log        *slog.Logger
@@ -54,7 +61,9 @@ const (
 	// describeTimeout bounds Describe's search for newer images, so that slow storage cannot prevent a VM from
 	// becoming protected.
 	describeTimeout = 1200 * time.Millisecond
-	maxUnused       = 64
+	// describeTolerance spares a large directory a search for each VM that is recorded.
+	describeTolerance = time.Minute
+	maxUnused         = 64
 )
 
 // Describe returns the facts that the ledger stores with a definition in order to detect later that it is outdated:
@@ -67,7 +76,8 @@ func (h Host) Describe(ctx context.Context, info haven.VMInfo, xml []byte) (s ha
 	}
 	if info.State.Present() { // Only a running VM shows which images it does not use.
 		search, cancel := context.WithTimeout(ctx, describeTimeout)
-		found, _ := h.newerImages(search, drives) // Errors are ignored: at worst, a missed image holds a start.
+		// Errors are ignored: at worst, a missed image holds a start.
+		found, _, _ := h.newerImages(search, drives, overlaysearch.Query{Tolerance: describeTolerance})
 		cancel()
 		for _, n := range found[:min(len(found), maxUnused)] {
 			s.Unused = append(s.Unused, n.version())
@@ -137,7 +147,7 @@ func driveOf(drives []libvirt.Drive, target string) haven.StoredDrive {
 	return haven.StoredDrive{Target: target}
 }
 
-// chainOf returns the backing files and overlays of an image. The result is empty unless the image is a file or
+// chainOf returns the backing files of an image. The result is empty unless the image is a file or
 // a block device.
 func (h Host) chainOf(ctx context.Context, l libvirt.Layer) (imagechain.Chain, error) {
 	path, err := h.pathOf(ctx, l)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/hostinfo/overlaysearch"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
 	"github.com/haven-ha/haven/internal/sys/imagelock"
 	"github.com/haven-ha/haven/internal/testkit/must"
@@ -31,6 +32,9 @@ type pool struct {
 	dir    string
 	source libvirt.Source
 	clock  time.Time
+	// listings counts the reads of a directory, which fail with listErr.
+	listings int
+	listErr  error
 }
 
 func newPool(t *testing.T, images ...string) (*pool, Host) {
@@ -40,13 +44,25 @@ func newPool(t *testing.T, images ...string) (*pool, Host) {
 	p := &pool{AsideDir: t.TempDir(), t: t, dir: t.TempDir(), clock: time.Now()}
 	p.write(images...)
 	noDisks := func(context.Context, []byte) ([]haven.WritableDisk, error) { return nil, nil }
-	return p, Host{ID: "h1", Hypervisor: p, Images: p, Needs: p, WritableDisks: noDisks, Uptime: func() time.Duration { return time.Hour }, Log: slog.New(slog.DiscardHandler)}
+	return p, Host{ID: "h1", Hypervisor: p, Images: p, Overlays: overlaysearch.New(p), Needs: p, WritableDisks: noDisks, Uptime: func() time.Duration { return time.Hour }, Log: slog.New(slog.DiscardHandler)}
 }
 
 func (p *pool) Source(context.Context, haven.VMID) (libvirt.Source, error) { return p.source, nil }
 
 func (p *pool) ReadImageChain(_ context.Context, path, format string) (imagechain.Chain, error) {
 	return imagechain.Read(path, format)
+}
+
+func (p *pool) ListImages(_ context.Context, dir string) ([]string, error) {
+	p.listings++
+	if p.listErr != nil {
+		return nil, p.listErr
+	}
+	return imagechain.List(dir)
+}
+
+func (p *pool) ExamineImages(_ context.Context, b imagechain.Batch) (imagechain.Findings, error) {
+	return imagechain.Examine(imagechain.System{}, b), nil
 }
 
 func (p *pool) ReadImageUsage(_ context.Context, path string) (imagelock.Usage, error) {
@@ -145,7 +161,7 @@ func TestStartIsRefusedIfANewerImageExists(t *testing.T) {
 			p, h := newPool(t, strings.Fields(tt.before)...)
 			q := p.record(h, tt.disk, tt.disk)
 			p.write(strings.Fields(tt.after)...)
-			err := h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, q.XML, peer.DiskCheck{Unused: q.Facts.Source.Unused, RanFromLocalDefinition: tt.home}, foreignImages())
+			_, err := h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, q.XML, peer.DiskCheck{Unused: q.Facts.Source.Unused, RanFromLocalDefinition: tt.home}, foreignImages())
 			if tt.newer == "" {
 				must.NoError(p.t, err)
 				return
@@ -158,6 +174,40 @@ func TestStartIsRefusedIfANewerImageExists(t *testing.T) {
 				t.Errorf("the advised definition is %s, want one with %s", saved, tt.newer)
 			}
 		})
+	}
+}
+
+func TestDirectoryIsListedOnceForAllDisksAndOnlyForASearch(t *testing.T) {
+	const disks = "a.img b.1 c.img d.img"
+	p, h := newPool(t, "a.img", "b.img", "b.1>b.img", "c.img", "d.img", "snapshot>d.img")
+	xml := p.xml(1, disks)
+	if h.BackingFiles(t.Context(), xml); p.listings != 0 {
+		t.Errorf("%d listings to find backing files", p.listings)
+	}
+	for range 2 {
+		_, err := h.CheckDisks(t.Context(), haven.Order{VM: vmID}, xml, peer.DiskCheck{Freed: "one proof"}, foreignImages())
+		if !errors.Is(err, vmrestart.ErrSuperseded) || p.listings != 1 {
+			t.Errorf("%v after %d listings", err, p.listings)
+		}
+	}
+	want := p.sum("a.img b.img c.img snapshot")
+	if rebuilt := h.rebuildToMatchSum(t.Context(), xml, want); diskSum(rebuilt) != want || p.listings != 2 {
+		t.Errorf("%d listings for %s", p.listings, rebuilt)
+	}
+}
+
+// P5, P12.
+func TestUnfinishedSearchIsNotedAndFailingStorageRefusesTheStart(t *testing.T) {
+	p, h := newPool(t, "a.img")
+	p.listErr = os.ErrPermission
+	notes, err := h.CheckDisks(t.Context(), haven.Order{VM: vmID}, p.xml(1, "a.img"), peer.DiskCheck{}, foreignImages())
+	if err != nil || len(notes) != 1 || !strings.Contains(notes[0], "root may not list "+p.dir) {
+		t.Errorf("notes %q, %v", notes, err)
+	}
+	p.listErr = context.DeadlineExceeded
+	_, err = h.CheckDisks(t.Context(), haven.Order{VM: vmID}, p.xml(1, "a.img"), peer.DiskCheck{}, foreignImages())
+	if !errors.Is(err, p.listErr) {
+		t.Errorf("on storage that hangs: %v", err)
 	}
 }
 
