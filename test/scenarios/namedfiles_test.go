@@ -32,8 +32,8 @@ func TestTransientDiskFailsOver(t *testing.T) {
 		host = s.owner(g)
 	}
 	files, err := filepath.Glob(filepath.Join(s.lab.ExportDir(), "scratch.img.TRANSIENT-*"))
-	if err != nil || len(files) != 2 {
-		t.Errorf("the overlays are %v, %v; want the present one and the last one", files, err)
+	if err != nil || len(files) != 1 {
+		t.Errorf("the overlays are %v, %v; want only the present one", files, err)
 	}
 }
 

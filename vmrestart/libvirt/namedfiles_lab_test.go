@@ -66,8 +66,8 @@ func TestLabTransientDiskRestartsFromItsImage(t *testing.T) {
 			if usage, err := imagelock.UsageOf(overlay); err != nil || !usage.Written {
 				t.Errorf("the new overlay: %+v, %v", usage, err)
 			}
-			if usage, err := imagelock.UsageOf(overlay + imagelock.AsideSuffix); err != nil || usage.Read {
-				t.Errorf("the old overlay: %+v, %v", usage, err)
+			if _, err := os.Stat(overlay + imagelock.AsideSuffix); !errors.Is(err, os.ErrNotExist) {
+				t.Errorf("the old overlay is not deleted: %v", err)
 			}
 		})
 	}

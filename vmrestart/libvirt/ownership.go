@@ -25,6 +25,8 @@ type ImageLocks interface {
 	KeepOwners(ctx context.Context, paths []string) (release func() error, err error)
 	// SetAside renames the images that exist. If a QEMU has one open, it renames none and returns that one.
 	SetAside(ctx context.Context, paths []string) (inUse string, err error)
+	// DeleteAside deletes what SetAside has made of these images.
+	DeleteAside(ctx context.Context, paths []string) error
 }
 
 // lockTestTimeout bounds the test of image locks before a start.

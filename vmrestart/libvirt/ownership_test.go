@@ -3,12 +3,15 @@ package libvirt
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	lv "github.com/digitalocean/go-libvirt"
 
+	"github.com/haven-ha/haven/internal/sys/imagelock"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
@@ -22,6 +25,8 @@ func (h imageHook) KeepOwners(_ context.Context, paths []string) (func() error, 
 }
 
 func (h imageHook) SetAside(context.Context, []string) (string, error) { return "", nil }
+
+func (h imageHook) DeleteAside(context.Context, []string) error { return nil }
 
 func withImages(h imageHook) func(*Options) { return func(o *Options) { o.Images = h } }
 
@@ -40,6 +45,25 @@ func TestStartGoesOnIfItsExclusiveImagesCannotBeTested(t *testing.T) {
 	}))
 	if err := c.Start(t.Context(), libvirttest.VMNumber(1), []byte(xml), StartOptions{}); err != nil || !slices.Equal(tested, []string{"/own"}) {
 		t.Errorf("Start() = %v after a test of %q, want success after a test of /own", err, tested)
+	}
+}
+
+func TestOldOverlayIsDeletedOnceItsVMRuns(t *testing.T) {
+	for _, starts := range []bool{true, false} {
+		dir := t.TempDir()
+		disk := "<devices><disk type='file'><source file='" + dir + "/img'/><transient/><target dev='vda'/></disk></devices></domain>"
+		xml := strings.Replace(libvirttest.NumberedXML(1), "</domain>", disk, 1)
+		overlays := must.Value(TransientOverlays(xml))(t)
+		must.NoError(t, os.WriteFile(overlays[0], nil, 0o600))
+		f := libvirttest.NewFake(t)
+		if !starts {
+			f.Fail(libvirttest.ProcCreate, lv.ErrInternalError, "QEMU has failed")
+		}
+		c := newClient(t, f, func(o *Options) { o.Images = imagelock.Files{} })
+		err := c.Start(t.Context(), libvirttest.VMNumber(1), []byte(xml), StartOptions{})
+		if left, _ := os.ReadDir(dir); (err == nil) != starts || (len(left) == 0) != starts {
+			t.Errorf("Start() = %v, and left %v", err, left)
+		}
 	}
 }
 

@@ -198,6 +198,9 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 	if err != nil && !errors.Is(err, ErrOutcomeUnknown) {
 		return nil, err
 	}
+	if err == nil {
+		c.deleteOldOverlays(ctx, p.Name, string(xml))
+	}
 	return *notes.Load(), err
 }
 

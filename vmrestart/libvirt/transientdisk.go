@@ -78,3 +78,17 @@ func (c *Client) setOverlaysAside(ctx context.Context, name, xml string) error {
 	}
 	return nil
 }
+
+// deleteOldOverlays deletes the overlays that were set aside, once the VM runs with new ones. They have only what an
+// ended run wrote to its transient disks, which libvirt would have deleted too.
+func (c *Client) deleteOldOverlays(ctx context.Context, name, xml string) {
+	paths, err := TransientOverlays(xml)
+	if err != nil || len(paths) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lockTestTimeout)
+	defer cancel()
+	if err := c.opts.Images.DeleteAside(ctx, paths); err != nil {
+		c.opts.Log.Warn("cannot delete the old overlay of a transient disk; you can delete it", "vm", name, "error", err)
+	}
+}

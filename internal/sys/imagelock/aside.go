@@ -29,16 +29,28 @@ func (f Files) SetAside(_ context.Context, paths []string) (inUse string, err er
 		}
 	}
 	for _, path := range found {
-		if err := renameAside(path); err != nil {
+		if err := asOwnerIfDenied(path, func() error { return os.Rename(path, path+AsideSuffix) }); err != nil {
 			return "", fmt.Errorf("set an image aside: %w", err)
 		}
 	}
 	return "", nil
 }
 
-func renameAside(path string) error {
-	rename := func() error { return os.Rename(path, path+AsideSuffix) }
-	denied := rename()
+// DeleteAside deletes what SetAside has made of these images, if anything.
+func (f Files) DeleteAside(_ context.Context, paths []string) error {
+	var errs []error
+	for _, path := range paths {
+		aside := f.Root + path + AsideSuffix
+		if err := asOwnerIfDenied(aside, func() error { return syscall.Unlink(aside) }); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// asOwnerIfDenied makes a change to a file, and repeats it as the file's owner if root may not.
+func asOwnerIfDenied(path string, change func() error) error {
+	denied := change()
 	if !errors.Is(denied, fs.ErrPermission) {
 		return denied
 	}
@@ -50,5 +62,5 @@ func renameAside(path string) error {
 	if !ok {
 		return denied
 	}
-	return asUser(int(st.Uid), int(st.Gid), rename) // With root_squash, only its owner may do it.
+	return asUser(int(st.Uid), int(st.Gid), change) // With root_squash, only its owner may do it.
 }

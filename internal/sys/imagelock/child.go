@@ -21,11 +21,12 @@ const (
 
 // The operations of a child. The paths follow as further arguments.
 const (
-	opInUse      = "in-use"
-	opKeepOwners = "keep-owners"
-	opSetAside   = "set-aside"
-	opUnsquashed = "unsquashed" // The host's name comes before the paths.
-	opWatch      = "watch"      // The paths come as input.
+	opInUse       = "in-use"
+	opKeepOwners  = "keep-owners"
+	opSetAside    = "set-aside"
+	opDeleteAside = "delete-aside"
+	opUnsquashed  = "unsquashed" // The host's name comes before the paths.
+	opWatch       = "watch"      // The paths come as input.
 )
 
 // answer is a line of a child's output.
@@ -49,6 +50,8 @@ func (f Files) ChildMain(ctx context.Context, args []string, in io.Reader, out i
 		return reply(f.InUse(ctx, args[1:]))
 	case len(args) > 0 && args[0] == opSetAside:
 		return reply(f.SetAside(ctx, args[1:]))
+	case len(args) > 0 && args[0] == opDeleteAside:
+		return reply("", f.DeleteAside(ctx, args[1:]))
 	case len(args) > 1 && args[0] == opUnsquashed:
 		return reply(f.Unsquashed(ctx, args[1], args[2:]))
 	case len(args) > 0 && args[0] == opWatch:
@@ -85,6 +88,12 @@ func (c *Children) InUse(ctx context.Context, paths []string) (string, error) {
 // SetAside is [Files.SetAside].
 func (c *Children) SetAside(ctx context.Context, paths []string) (inUse string, err error) {
 	return c.run(ctx, opSetAside, paths)
+}
+
+// DeleteAside is [Files.DeleteAside].
+func (c *Children) DeleteAside(ctx context.Context, paths []string) error {
+	_, err := c.run(ctx, opDeleteAside, paths)
+	return err
 }
 
 // run runs an operation that has one answer.
