@@ -113,10 +113,22 @@ func (d Dir) Save(s GuardState) error { return d.write(savedName, s) }
 
 // allow stores an override, and its record for the audit log.
 func (d Dir) allow(r Record) error {
+	d.dropExpiredOverrides()
 	if err := d.write(fmt.Sprint(recordPrefix, r.At.UnixNano(), ".json"), r); err != nil {
 		return fmt.Errorf("cannot record the override: %w", err)
 	}
 	return d.write(overridePrefix+string(r.VM), r)
+}
+
+// dropExpiredOverrides deletes the overrides that were never used. One that stays does no harm.
+func (d Dir) dropExpiredOverrides() {
+	files, _ := os.ReadDir(string(d))
+	for _, f := range files {
+		name, isOverride := strings.CutPrefix(f.Name(), overridePrefix)
+		if id, err := haven.ParseVMID(name); isOverride && err == nil && !d.hasOverride(id) {
+			_ = os.Remove(d.path(f.Name()))
+		}
+	}
 }
 
 // hasOverride reports whether a VM has a valid override.
