@@ -3,6 +3,7 @@ package haven
 import (
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 	"uuid"
 )
@@ -115,6 +116,11 @@ type Inventory struct {
 
 // Find returns the VM manager's entry for id.
 func (inv Inventory) Find(id VMID) (VMInfo, bool) {
+	// Hosts list their VMs by ID. Only the speed depends on that.
+	at := sort.Search(len(inv.VMs), func(i int) bool { return inv.VMs[i].ID >= id })
+	if at < len(inv.VMs) && inv.VMs[at].ID == id {
+		return inv.VMs[at], true
+	}
 	for i := range inv.VMs {
 		if inv.VMs[i].ID == id {
 			return inv.VMs[i], true
@@ -134,13 +140,14 @@ func (inv Inventory) Equal(o Inventory) bool {
 // the process table shows it, No only when both were read whole and neither
 // does, Unknown otherwise.
 func (inv Inventory) Has(id VMID) Tri {
-	if vm, ok := inv.Find(id); ok && vm.State.Present() && vm.State != VMUnknown {
+	vm, listed := inv.Find(id)
+	if listed && vm.State.Present() && vm.State != VMUnknown {
 		return Yes
 	}
 	if slices.Contains(inv.Processes, id) {
 		return Yes
 	}
-	if vm, ok := inv.Find(id); ok && vm.State == VMUnknown {
+	if listed && vm.State == VMUnknown {
 		return Unknown
 	}
 	if !inv.Complete {
