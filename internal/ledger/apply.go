@@ -55,6 +55,7 @@ func (c Found) apply(s *State, _ Position) error {
 	for _, vm := range s.VMs {
 		vm.Epoch = max(vm.Epoch, first) // an open order is no longer valid
 		vm.StartRequested = false       // It may have been carried out or cancelled since the backup.
+		vm.ListedInBoot = ""            // It may have moved since, to a host that is dead now.
 	}
 	for _, vm := range s.Recorded {
 		vm.Epoch = max(vm.Epoch, first)

@@ -35,6 +35,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 			s.VMs[c.VM].Desired = DesiredStopped
 		}
 		s.takeOverRecorded(s.VMs[c.VM])
+		s.keepOverride(c.VM)
 		s.recordFactsRead(s.VMs[c.VM])
 		s.recordDefinitionFetched(s.VMs[c.VM])
 		return nil

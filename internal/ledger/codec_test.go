@@ -68,6 +68,8 @@ func everyCommand() []Command {
 		ClearStale{VM: vm1, Host: "a", Epoch: 3},
 		recordOn("a"),
 		DropRecordedVM{VM: vm1, Host: "a", DefinitionSHA: "sha"},
+		NoteListed{Host: "a", Boot: "a1", VMs: []haven.VMID{vm1}},
+		SweepOverrides{Missing: []haven.VMID{vm1}, Found: []haven.VMID{vm2}, Expired: []haven.VMID{vm1}, At: stamp},
 		noteDisks(2, 20),
 		arrivalOnB(2),
 		NoteUnlocked{VM: vm1, Boot: "a1", Images: []string{"/srv/a"}},

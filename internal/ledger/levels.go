@@ -174,6 +174,9 @@ const (
 	// BMCOutageEndLevel is the level from which an incident forgets a BMC's outage that its host has outlived.
 	BMCOutageEndLevel = 8
 
+	// DeletedVMsLevel is the level from which every master can tell that a VM was deleted, and what is kept of it ends.
+	DeletedVMsLevel = 8
+
 	// DrainLevel is the level from which a host stays protected while its maintenance migrates its VMs away.
 	DrainLevel = 8
 

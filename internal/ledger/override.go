@@ -13,7 +13,7 @@ import (
 const MaxOverrides = MaxVMs
 
 // Override holds the operators' overrides of one VM's protection and policy. It can exist before the VM is
-// protected, and remains after the protection ends.
+// protected, and remains after the protection ends. It outlasts the VM only for a while; see [SweepOverrides].
 type Override struct {
 	// Protect says whether the VM is protected; nil leaves it to restart.protect of
 	// the configuration.
@@ -22,6 +22,8 @@ type Override struct {
 	// By and At describe the latest change.
 	By string    `json:"by"`
 	At time.Time `json:"at"`
+	// MissingSince is since when no host has had the VM. It is zero while the ledger has a record of the VM.
+	MissingSince time.Time `json:"missing_since,omitzero" level:"8"`
 }
 
 // Protection is a requested change to a VM's protection.
@@ -101,6 +103,7 @@ func (c SetOverride) apply(s *State, _ Position) error {
 		s.Overrides = map[haven.VMID]*Override{}
 	}
 	w.By, w.At = c.By, c.At
+	w.MissingSince = time.Time{}
 	s.Overrides[c.VM] = &w
 	return nil
 }

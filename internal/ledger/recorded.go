@@ -102,6 +102,7 @@ func (s *State) addRecorded(vm *VM) {
 		s.Recorded = map[haven.VMID]*VM{}
 	}
 	s.Recorded[vm.ID] = vm
+	s.keepOverride(vm.ID)
 }
 
 func (s *State) dropRecorded(id haven.VMID) {

@@ -161,6 +161,7 @@ func (s *State) mergeVMs(p *State, newer map[haven.HostID]bool, at time.Time) {
 	for _, id := range p.VMIDs() {
 		if now := p.VMs[id]; newer[now.Owner] && (s.VMs[id] != nil || len(s.VMs) < MaxVMs) {
 			s.VMs[id] = now
+			s.keepOverride(id)
 		}
 	}
 	s.mergeProtection(p)

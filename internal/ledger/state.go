@@ -245,6 +245,8 @@ type VM struct {
 	OwnerBoot haven.BootID `json:"owner_boot"`
 	// OwnerState is the owner's agent state when a recorded VM's definition was read. It is empty in State.VMs.
 	OwnerState haven.StateID `json:"owner_state,omitempty" level:"8"`
+	// ListedInBoot is the latest boot of which a [NoteListed] says that it had the definition.
+	ListedInBoot haven.BootID `json:"listed_in_boot,omitempty" level:"8"`
 	// StartRequested is set while an operator's start overrides the priority off. It is never set in PhaseOwned.
 	StartRequested bool `json:"start_requested,omitempty" level:"8"`
 	// Epoch grows with each change of owner and each start.

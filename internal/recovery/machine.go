@@ -40,6 +40,7 @@ type Machine struct {
 	// VMs.
 	protection   *protector
 	records      *recorder
+	overrides    *overrideSweeper
 	revisions    *reviser
 	monitor      *vmMonitor
 	remediations *remediator
@@ -76,7 +77,8 @@ func New(cfg Config) *Machine {
 	m.shutdowns = newShutdownHandler(sc, m.inventories, m.migrations)
 	m.incidents = newIncidentHandler(sc, m.inventories, m.fencing, m.responses, m.shutdowns)
 	m.protection = newProtector(sc, m.inventories, m.locations, m.migrations)
-	m.records = &recorder{stepContext: sc, progress: map[haven.VMID]*recordProgress{}}
+	m.records = &recorder{stepContext: sc, progress: map[haven.VMID]*recordProgress{}, sources: map[haven.VMID]listing{}}
+	m.overrides = &overrideSweeper{stepContext: sc, awaySince: map[haven.HostID]time.Time{}}
 	m.monitor = newVMMonitor(sc, m.inventories, m.locations, m.responses, m.remediations, m.shutdowns)
 	m.revisions = newReviser(sc, m.inventories, m.locations)
 	m.restarts = newRestarter(sc, m.inventories, m.revisions, m.locations, m.placement, m.migrations)
@@ -126,6 +128,8 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.protection.stepTracked(s)
 	m.protection.clearStaleOfRecorded(s)
 	m.records.step(s)
+	m.monitor.noteListed(s)
+	m.overrides.step(s)
 	m.placement.checkDisks(s)
 	m.locations.reportUnprotectedDuplicates(s)
 	m.restarts.step(s)
@@ -230,6 +234,7 @@ func (m *Machine) prune(s *ledger.State) {
 		delete(m.holdRefreshed, id)
 		m.locations.pruneLocation(id)
 		m.monitor.pruneListing(id)
+		m.protection.pruneDevices(id)
 		m.remediations.pruneRemediation(id)
 	}
 	m.restarts.pruneOrders(s)

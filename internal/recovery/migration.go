@@ -254,10 +254,8 @@ func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migrat
 func (mg *migrator) pruneMigrations(s *ledger.State) {
 	maps.DeleteFunc(mg.lastBlocked, func(_ haven.VMID, at time.Time) bool { return mg.now.Sub(at) > blockedFor })
 	maps.DeleteFunc(mg.checked, func(_ haven.VMID, c endedCheck) bool { return mg.now.Sub(c.at) > obstaclesEvery })
-	for id := range mg.progress {
-		if vm := s.VMs[id]; vm == nil || vm.Migration == nil {
-			delete(mg.progress, id)
-			delete(mg.lastDeferred, id)
-		}
-	}
+	maps.DeleteFunc(mg.lastDeferred, func(_ haven.VMID, at time.Time) bool { return mg.now.Sub(at) >= deferredEvery })
+	maps.DeleteFunc(mg.progress, func(id haven.VMID, _ *migrationProgress) bool {
+		return s.VMs[id] == nil || s.VMs[id].Migration == nil
+	})
 }

@@ -101,7 +101,9 @@ func endsWithStop(h haven.Hold) bool {
 // the last copy.
 func (mon *vmMonitor) checkUndefined(s *ledger.State, vm *ledger.VM) {
 	hadItInThisBoot := mon.listedInBoot[vm.ID] == vm.OwnerBoot || receivedInThisBoot(vm)
-	if !hadItInThisBoot || definedElsewhere(s, vm, mon.lastInventory) {
+	// An earlier master may also have seen the definition on another host, so this one waits for all of them.
+	hadItUnderEarlierMaster := ledgerShowsListed(s, vm) && mon.allHostsHaveListed(s)
+	if (!hadItInThisBoot && !hadItUnderEarlierMaster) || definedElsewhere(s, vm, mon.lastInventory) {
 		return
 	}
 	inv, ok := mon.inventories.query(vm.Owner, mon.inventories.phaseSince(vm.ID))
@@ -110,6 +112,41 @@ func (mon *vmMonitor) checkUndefined(s *ledger.State, vm *ledger.VM) {
 	}
 	if _, listed := inv.Find(vm.ID); !listed && mon.locations.absentEverywhere(s, vm) {
 		mon.forgetVM(vm)
+	}
+}
+
+// ledgerShowsListed reports whether the ledger shows that a VM's owner has had it in its present boot.
+func ledgerShowsListed(s *ledger.State, vm *ledger.VM) bool {
+	seen := vm.Revision.Seen
+	seenThere := seen.Host == vm.Owner && seen.Boot == vm.OwnerBoot && !fromRestore(s, vm)
+	return seenThere || vm.ListedInBoot == vm.OwnerBoot
+}
+
+// allHostsHaveListed reports whether this master has a complete inventory of every hypervisor, however old.
+func (mon *vmMonitor) allHostsHaveListed(s *ledger.State) bool {
+	return !slices.ContainsFunc(mon.hostIDs, func(id haven.HostID) bool {
+		return s.Hosts[id].Role != haven.RoleWitness && !mon.lastInventory(id).Complete
+	})
+}
+
+// noteListed tells the next master which stopped VMs their owners have listed, where the ledger does not show it. That
+// takes one command after a host's reboot.
+func (mon *vmMonitor) noteListed(s *ledger.State) {
+	if s.Level < ledger.DeletedVMsLevel {
+		return
+	}
+	byOwner := map[haven.HostID][]haven.VMID{}
+	for _, id := range mon.vmIDs {
+		vm := s.VMs[id]
+		isNews := vm.IsStopped() && !ledgerShowsListed(s, vm) && mon.listedInBoot[id] == vm.OwnerBoot
+		if isNews && s.IsLiveBoot(vm.Owner, vm.OwnerBoot) {
+			byOwner[vm.Owner] = append(byOwner[vm.Owner], id)
+		}
+	}
+	for _, host := range mon.hostIDs {
+		for ids := range slices.Chunk(byOwner[host], vmsPerCommand) {
+			mon.propose(ledger.NoteListed{Host: host, Boot: s.Hosts[host].Boot, VMs: ids})
+		}
 	}
 }
 

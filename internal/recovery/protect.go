@@ -266,7 +266,7 @@ func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo
 		return false
 	}
 	pr.lastFetch[tried] = pr.now
-	pr.noteDevicesRequested(host, info.ID)
+	pr.noteDevicesRequested(s, host, info.ID)
 	return true
 }
 
@@ -287,7 +287,7 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 	if vm := s.VMs[act.VM]; vm != nil {
 		d.Facts.Needs = withKnownIdentities(vm.Facts.Needs, d.Facts.Needs, d.MissingDisks)
 		d.Facts.Needs.Backing = withKnownBacking(vm, d)
-		pr.confirmDevices(s, vm, d.Facts.Needs)
+		pr.confirmDevices(vm, d.Facts.Needs)
 	}
 	enters, trackOnly := pr.shouldRecord(s, act.Host, d.Info)
 	switch vm := s.VMs[act.VM]; {

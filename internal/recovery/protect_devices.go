@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/haven-ha/haven"
@@ -24,18 +23,17 @@ func (pr *protector) devicesChanged(vm *ledger.VM) bool {
 }
 
 // noteDevicesRequested records with which block devices a VM's host is asked for its needs.
-func (pr *protector) noteDevicesRequested(host haven.HostID, id haven.VMID) {
-	if now := pr.in.Hosts[host].Capabilities.BlockDevicesSHA; now != "" {
+func (pr *protector) noteDevicesRequested(s *ledger.State, host haven.HostID, id haven.VMID) {
+	if now := pr.in.Hosts[host].Capabilities.BlockDevicesSHA; now != "" && s.VMs[id] != nil {
 		pr.devices[id] = deviceListing{requested: now, confirmed: pr.devices[id].confirmed}
 	}
 }
 
 // confirmDevices ends the requests once the ledger has the needs that the host lists.
-func (pr *protector) confirmDevices(s *ledger.State, vm *ledger.VM, fresh haven.VMNeeds) {
+func (pr *protector) confirmDevices(vm *ledger.VM, fresh haven.VMNeeds) {
 	if d, found := pr.devices[vm.ID]; found && fresh.Listed && slices.Equal(fresh.Host, vm.Facts.Needs.Host) {
 		pr.devices[vm.ID] = deviceListing{requested: d.requested, confirmed: d.requested}
 	}
-	if len(pr.devices) > 2*len(s.VMs) {
-		maps.DeleteFunc(pr.devices, func(id haven.VMID, _ deviceListing) bool { return s.VMs[id] == nil })
-	}
 }
+
+func (pr *protector) pruneDevices(id haven.VMID) { delete(pr.devices, id) }

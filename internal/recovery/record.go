@@ -41,8 +41,12 @@ const (
 	// copiesPerHost and copiesTotal bound the concurrent requests (P8).
 	copiesPerHost = 2
 	copiesTotal   = 16
-	// restartsFirstFor is how long the restart of a VM puts off all copies but those of changed definitions.
+	// restartsFirstFor is how long a suspected host or the restart of a VM puts off all copies but those of
+	// changed definitions.
 	restartsFirstFor = 30 * time.Second
+	// compareEvery is the least time between two comparisons of all definitions with the ledger. In a failover, the
+	// steps follow each other much faster.
+	compareEvery = 250 * time.Millisecond
 )
 
 // recorder keeps the ledger's copies of the persistent VMs that are neither protected nor tracked.
@@ -50,6 +54,12 @@ type recorder struct {
 	*stepContext
 
 	progress map[haven.VMID]*recordProgress
+
+	// These are the results of the latest comparison.
+	comparedAt time.Time
+	sources    map[haven.VMID]listing
+	// changed and routine are the VMs whose copies are due and have not begun, sorted.
+	changed, routine []haven.VMID
 }
 
 // recordProgress is what this master remembers about the copies of one VM.
@@ -57,8 +67,9 @@ type recordProgress struct {
 	// listedOn is the host whose definition counted last, at listedAt.
 	listedOn haven.HostID
 	listedAt time.Time
-	// tried is the report that caused the latest copy, and tries counts the copies that it has caused.
-	tried     listing
+	// tried is the report of triedOn that caused the latest copy, and tries counts the copies that it has caused.
+	tried     haven.VMInfo
+	triedOn   haven.HostID
 	tries     int
 	notBefore time.Time
 	refreshAt time.Time
@@ -71,19 +82,31 @@ type recordProgress struct {
 // listing is a host's report of a VM.
 type listing struct {
 	host haven.HostID
-	info haven.VMInfo
+	info *haven.VMInfo // nil in the zero value
 }
 
 func (rc *recorder) step(s *ledger.State) {
 	if s.Level < ledger.RecordedLevel {
 		return
 	}
-	sources := rc.findSources(s)
+	if rc.now.Sub(rc.comparedAt) >= compareEvery {
+		rc.compare(s)
+	}
+	rc.changed = rc.beginCopies(rc.changed)
+	if len(rc.routine) > 0 && !rc.failoverUnderWay(s) {
+		rc.routine = rc.beginCopies(rc.routine)
+	}
+}
+
+// compare finds the records to drop and the copies that are due.
+func (rc *recorder) compare(s *ledger.State) {
+	rc.comparedAt = rc.now
+	rc.findSources(s)
 	maps.DeleteFunc(rc.progress, func(id haven.VMID, p *recordProgress) bool {
-		return s.Recorded[id] == nil && rc.now.Sub(p.listedAt) > time.Minute
+		return rc.now.Sub(p.listedAt) > time.Minute && s.Recorded[id] == nil
 	})
-	rc.dropUndefined(s, sources)
-	rc.copyAll(s, sources)
+	rc.dropUndefined(s)
+	rc.findDueCopies(s)
 }
 
 func (rc *recorder) progressOf(id haven.VMID) *recordProgress {
@@ -95,24 +118,25 @@ func (rc *recorder) progressOf(id haven.VMID) *recordProgress {
 	return p
 }
 
-// findSources returns, for each VM that is to be recorded, the report of the host whose definition counts.
-func (rc *recorder) findSources(s *ledger.State) map[haven.VMID]listing {
-	sources := map[haven.VMID]listing{}
+// findSources finds, for each VM that is to be recorded, the report of the host whose definition counts.
+func (rc *recorder) findSources(s *ledger.State) {
+	clear(rc.sources)
 	for _, host := range rc.hostIDs {
 		if s.Hosts[host].ConfirmedOff() {
 			continue
 		}
-		for _, info := range rc.currentInventory(host).VMs {
+		vms := rc.currentInventory(host).VMs
+		for i := range vms {
+			info := &vms[i]
 			if s.VMs[info.ID] != nil || !info.Persistent || info.Manager != "" {
 				continue
 			}
 			candidate := listing{host, info}
-			if rc.rank(s, candidate) > rc.rank(s, sources[info.ID]) {
-				sources[info.ID] = candidate
+			if rc.rank(s, candidate) > rc.rank(s, rc.sources[info.ID]) {
+				rc.sources[info.ID] = candidate
 			}
 		}
 	}
-	return sources
 }
 
 // sourceRank orders the definitions of a VM that several hosts have. The highest is recorded.
@@ -128,14 +152,16 @@ const (
 )
 
 func (rc *recorder) rank(s *ledger.State, l listing) sourceRank {
+	if l.info == nil {
+		return rankUnusable
+	}
 	vm := s.Recorded[l.info.ID]
 	onOwner := vm != nil && vm.Owner == l.host
+	active := canWrite(*l.info)
 	switch {
-	case l.host == "":
-		return rankUnusable
-	case canWrite(l.info) && onOwner:
+	case active && onOwner:
 		return rankActiveOnOwner
-	case canWrite(l.info):
+	case active:
 		return rankActiveOnOtherHost
 	case onOwner && s.Hosts[l.host].Removal != nil:
 		return rankOnLeavingOwner
@@ -172,12 +198,12 @@ func (rc *recorder) undefinedOnOwner(s *ledger.State, vm *ledger.VM) bool {
 }
 
 // dropUndefined forgets the recorded VMs that their users have undefined.
-func (rc *recorder) dropUndefined(s *ledger.State, sources map[haven.VMID]listing) {
+func (rc *recorder) dropUndefined(s *ledger.State) {
 	var gone []haven.VMID
 	for id, vm := range s.Recorded {
 		p := rc.progressOf(id)
 		switch {
-		case sources[id].host != "" || !rc.undefinedOnOwner(s, vm):
+		case rc.sources[id].host != "" || !rc.undefinedOnOwner(s, vm):
 			p.missingSince = time.Time{}
 		case p.missingSince.IsZero():
 			p.missingSince = rc.now
@@ -195,32 +221,28 @@ func (rc *recorder) drop(vm *ledger.VM) {
 	rc.propose(ledger.DropRecordedVM{VM: vm.ID, Host: vm.Owner, DefinitionSHA: vm.Definition.SHA})
 }
 
-// copyAll requests the definitions that are due: first those that have changed, and then new ones and refreshes.
-func (rc *recorder) copyAll(s *ledger.State, sources map[haven.VMID]listing) {
-	var changed, routine []haven.VMID
-	for id, l := range sources {
+// findDueCopies finds the definitions that have changed, and the routine copies: new definitions and refreshes.
+func (rc *recorder) findDueCopies(s *ledger.State) {
+	rc.changed, rc.routine = nil, nil
+	for id, l := range rc.sources {
 		p, vm := rc.progressOf(id), s.Recorded[id]
 		p.noteListing(l, rc.now)
 		outdated := vm == nil || differsFromRecord(s, vm, l) || !vm.Facts.Needs.Listed || factsOutdated(vm)
-		if !outdated || l != p.tried {
+		if !outdated || l.host != p.triedOn || *l.info != p.tried {
 			p.endBackOff(rc.now)
 		}
 		switch {
 		case l.info.DefinitionSHA == "", l.info.DefinitionSHA == p.tooLargeSHA, rc.now.Before(p.notBefore):
 		case l.info.State == haven.VMUnknown:
-		case vm == nil && WhyUnprotected(s, rc.cfg.ProtectAll, l.info) == UnprotectedUnread: // It is about to be protected.
+		case vm == nil && WhyUnprotected(s, rc.cfg.ProtectAll, *l.info) == UnprotectedUnread: // It is about to be protected.
 		case vm != nil && outdated:
-			changed = append(changed, id)
+			rc.changed = append(rc.changed, id)
 		case outdated || !rc.now.Before(p.refreshAt):
-			routine = append(routine, id)
+			rc.routine = append(rc.routine, id)
 		}
 	}
-	if len(routine) > 0 && rc.restartsUnderWay(s) {
-		routine = nil
-	}
-	slices.Sort(changed)
-	slices.Sort(routine)
-	rc.beginCopies(slices.Concat(changed, routine), sources)
+	slices.Sort(rc.changed)
+	slices.Sort(rc.routine)
 }
 
 // noteListing delays the copy from a host that is new to a VM. A stopped VM that Haven moves is defined on its target
@@ -240,17 +262,23 @@ func (p *recordProgress) endBackOff(now time.Time) {
 	p.tries = 0
 }
 
-// beginCopies starts as many copies as the limits allow. A host first answers for its protected VMs.
-func (rc *recorder) beginCopies(due []haven.VMID, sources map[haven.VMID]listing) {
+// beginCopies starts as many copies as the limits allow, and returns the others. A host first answers for its
+// protected VMs.
+func (rc *recorder) beginCopies(due []haven.VMID) (waiting []haven.VMID) {
 	if len(due) == 0 {
-		return
+		return nil
 	}
 	fetching, _ := rc.countInFlight(fetchKeyPrefix)
 	copying, total := rc.countInFlight(copyKeyPrefix)
+	waiting = due[:0]
 	for _, id := range due {
-		l := sources[id]
+		l := rc.sources[id]
 		hasSlot := total < copiesTotal && copying[l.host] < copiesPerHost && fetching[l.host] < fetchesPerHost
-		if !hasSlot || !rc.begin(CopyDefinition{Host: l.host, VM: id}) {
+		if !hasSlot {
+			waiting = append(waiting, id)
+			continue
+		}
+		if !rc.begin(CopyDefinition{Host: l.host, VM: id}) { // The next comparison shows whether another copy is needed.
 			continue
 		}
 		copying[l.host]++
@@ -258,9 +286,10 @@ func (rc *recorder) beginCopies(due []haven.VMID, sources map[haven.VMID]listing
 		p := rc.progress[id]
 		p.notBefore = rc.now.Add(min(maxCopyPause, copyAgain<<min(p.tries, 10)))
 		p.refreshAt = rc.now.Add(refreshEvery)
-		p.tried = l
+		p.tried, p.triedOn = *l.info, l.host
 		p.tries++
 	}
+	return waiting
 }
 
 // countInFlight counts the requests in flight whose keys have a prefix that a host follows, by host and in total.
@@ -276,12 +305,17 @@ func (sc *stepContext) countInFlight(prefix string) (count map[haven.HostID]int,
 	return count, total
 }
 
-// restartsUnderWay reports whether a VM has lately begun to wait for its start, or is starting.
-func (rc *recorder) restartsUnderWay(s *ledger.State) bool {
-	return slices.ContainsFunc(rc.vmIDs, func(id haven.VMID) bool {
+// failoverUnderWay reports whether a host has lately become suspect, or a VM has lately begun to wait for its start.
+func (sc *stepContext) failoverUnderWay(s *ledger.State) bool {
+	latelySuspect := func(id haven.HostID) bool {
+		suspectedFor := sc.in.Hosts[id].SuspectedFor
+		return suspectedFor > 0 && suspectedFor < restartsFirstFor && !s.Hosts[id].ConfirmedOff()
+	}
+	latelyQueued := func(id haven.VMID) bool {
 		vm := s.VMs[id]
-		return vm.Phase != ledger.PhaseOwned && rc.now.Sub(vm.QueuedAt).Abs() < restartsFirstFor
-	})
+		return vm.Phase != ledger.PhaseOwned && sc.now.Sub(vm.QueuedAt).Abs() < restartsFirstFor
+	}
+	return slices.ContainsFunc(sc.hostIDs, latelySuspect) || slices.ContainsFunc(sc.vmIDs, latelyQueued)
 }
 
 // differsFromRecord reports whether a host's report shows something that a VM's record lacks.
@@ -295,7 +329,7 @@ func differsFromRecord(s *ledger.State, vm *ledger.VM, l listing) bool {
 	case active && vm.OwnerBoot != h.Boot: // Only heartbeats of the recorded boot are compared with the record.
 		return true
 	}
-	return sourceChanged(s, vm, l.info)
+	return sourceChanged(s, vm, *l.info)
 }
 
 // copyDone records a definition, unless the ledger has all that it shows.
@@ -320,7 +354,7 @@ func (rc *recorder) copyDone(s *ledger.State, act CopyDefinition, d Done) {
 	if vm != nil {
 		d.Facts.Needs = needsToRecord(vm, act.Host, d)
 		sameFacts := d.Facts.Version == vm.Facts.Version && reflect.DeepEqual(d.Facts.Needs, vm.Facts.Needs)
-		if sameFacts && !differsFromRecord(s, vm, listing{act.Host, d.Info}) {
+		if sameFacts && !differsFromRecord(s, vm, listing{act.Host, &d.Info}) {
 			return
 		}
 	}
