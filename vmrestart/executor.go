@@ -210,6 +210,9 @@ func (e *Executor) AcceptWith(o haven.Order, xml []byte, s Starter) (haven.Order
 		}
 		return e.report(old), nil
 	}
+	if e.journal.hasForgotten(o) {
+		return haven.OrderReport{}, fmt.Errorf("order %s has ended: %w", o.ID, haven.ErrStaleTerm)
+	}
 	rec := OrderRecord{Order: o, Status: haven.OrderAccepted}
 	if known {
 		var err error
@@ -243,7 +246,7 @@ func (e *Executor) AcceptWith(o haven.Order, xml []byte, s Starter) (haven.Order
 // reports whether the hypervisor may have been called for the old order with an unknown result. The
 // new order then counts as tried too.
 func (e *Executor) supersede(old OrderRecord, o haven.Order) (tried bool, err error) {
-	if (old.Order.Term.Generation == o.Term.Generation && o.Epoch <= old.Order.Epoch) || o.Term.Generation < old.Order.Term.Generation {
+	if !isNewer(o, old.Order.Term.Generation, old.Order.Epoch) {
 		return false, fmt.Errorf("order %s is older than order %s: %w", o.ID, old.Order.ID, haven.ErrStaleTerm)
 	}
 	e.mu.Lock()
@@ -253,6 +256,11 @@ func (e *Executor) supersede(old OrderRecord, o haven.Order) (tried bool, err er
 	}
 	delete(e.starts, old.Order.ID)
 	return e.startOutcomeUnknown(old), nil
+}
+
+// isNewer reports whether an order follows one for the same VM that had the given generation and epoch.
+func isNewer(o haven.Order, generation uint64, epoch haven.Epoch) bool {
+	return o.Term.Generation > generation || (o.Term.Generation == generation && o.Epoch > epoch)
 }
 
 // enqueue passes an order's Starter to Run. It does nothing if the order came without a definition.

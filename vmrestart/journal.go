@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"syscall"
 
 	"github.com/haven-ha/haven"
@@ -27,6 +28,15 @@ type JournalState struct {
 	VMs     map[haven.VMID]OrderRecord `json:"vms"`
 	// Released maps the VMs that Haven stopped on purpose to the boot in which it did so; see [Executor.Release].
 	Released map[haven.VMID]haven.BootID `json:"released,omitempty"`
+	// Forgotten has the latest orders that [Executor.Forget] has removed from VMs, oldest first.
+	Forgotten []ForgottenOrder `json:"forgotten,omitempty"`
+}
+
+// ForgottenOrder is what is needed to refuse an order that arrives again, or an older one for its VM.
+type ForgottenOrder struct {
+	VM         haven.VMID  `json:"vm"`
+	Generation uint64      `json:"generation"`
+	Epoch      haven.Epoch `json:"epoch"`
 }
 
 // OrderRecord is one order and its status.
@@ -49,6 +59,7 @@ type OrderRecord struct {
 func (s JournalState) clone() JournalState {
 	s.VMs = maps.Clone(s.VMs)
 	s.Released = maps.Clone(s.Released)
+	s.Forgotten = slices.Clone(s.Forgotten)
 	return s
 }
 

@@ -178,6 +178,8 @@ type Hypervisor struct {
 	// Dormant lists every VM that has left a trace on this host, while libvirt is not running. It
 	// fails if libvirt may be running.
 	Dormant func(context.Context) ([]haven.VMID, error)
+	// AsideFiles, if set, lists the files that Libvirt has set aside.
+	AsideFiles vms.AsideFilesFunc `dep:"optional"`
 	// Stopper stops VMs for the configured responses.
 	Stopper vms.Stopper
 	// Guests checks whether guests are responsive.

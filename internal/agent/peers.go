@@ -31,6 +31,7 @@ func (a *Agent) servePeers() {
 	p.CheckMemory.Serve = a.master.Server.ServeCheckMemory
 	p.Guard.Serve = a.master.Server.ServeGuard
 	p.GuestRecords.Serve = a.master.Server.ServeGuestRecords
+	p.Owners.Serve = a.master.Server.ServeOwners
 	p.ConfirmMigration.Serve = a.master.Server.ServeConfirmMigration
 	p.ConfirmRemediation.Serve = a.master.Server.ServeConfirmRemediation
 	p.ConfirmPill.Serve = a.fence.ServeConfirmPill

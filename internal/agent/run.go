@@ -164,6 +164,8 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 	part("libvirt", infallible(a.hyp.Libvirt.Run))
 	part("orders", infallible(a.vms.Orders.AfterUnfencing(a.d.Unfencer, a.executor.Run)))
 	part("starts", infallible(a.vms.Orders.RunStartWatch))
+	part("clean-up of orders", infallible(a.vms.Orders.RunJournalCleanup))
+	part("clean-up of old definitions", infallible(a.vms.Definitions.RunAsideCleanup))
 	part("deferred starts", infallible(a.vms.Definitions.RunDeferredStarts))
 	part("migrations away", infallible(a.vms.Migrations.RunSource))
 	part("responses", infallible(a.vms.Responses.Run))

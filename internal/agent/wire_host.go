@@ -21,7 +21,7 @@ func (a *Agent) newVMs() *vms.Parts {
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Disks: a.d.Disks, ListVMsWithoutLibvirt: a.hyp.Dormant,
 		Firmware: a.hyp.Firmware, Guests: a.hyp.Guests, Histories: a.hyp.Histories, Host: a.d.Host, Hypervisor: a.hyp.Libvirt,
 		Incarnation: a.d.Incarnation, Log: a.log, Migrator: a.hyp.Migrator, Needs: a.hyp.Needs, Starts: a.hyp.Starts, WritableDisks: a.hyp.WritableDisks,
-		BackingFiles: a.hyp.BackingFiles, CandidatesFile: a.d.CandidatesFile,
+		BackingFiles: a.hyp.BackingFiles, CandidatesFile: a.d.CandidatesFile, AsideFiles: a.hyp.AsideFiles,
 		Revisions: a.hyp.Revisions, Storage: a.hyp.Storage,
 		State: a.d.State, Stopper: a.hyp.Stopper, AutostartStore: a.d.Taken, Remediator: a.hyp.Remediator,
 		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.vmWatcher, Ledger: a.ledger, Mux: a.mux,
@@ -31,6 +31,13 @@ func (a *Agent) newVMs() *vms.Parts {
 		Leaving:    func() haven.LeaveReason { return a.report.Leaving() },
 		Registered: func() bool { return a.report.Registered() },
 		ReportSoon: func() { a.report.ReportSoon() },
+		Owners: func(ctx context.Context, q peer.OwnersRequest) (peer.Owners, error) {
+			master, known := a.consensus.Master()
+			if !known {
+				return peer.Owners{}, haven.ErrNotMaster
+			}
+			return a.peers.Owners.Call(ctx, master, q)
+		},
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
 
@@ -129,7 +130,7 @@ func backUpDefinition(dir, name string, id haven.VMID, xml []byte) error {
 // keepFile writes a file atomically. The caller must sync its directory.
 func keepFile(path string, xml []byte) error {
 	if old, err := os.ReadFile(path); err == nil && string(old) == string(xml) {
-		return nil // An interrupted call has already written it.
+		return os.Chtimes(path, time.Time{}, time.Now()) // Its age counts from the latest call that needed it.
 	}
 	return atomicfile.WriteWith(path, xml, atomicfile.Options{TempPrefix: ".definition-", Sync: atomicfile.SyncContent})
 }

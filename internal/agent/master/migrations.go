@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"maps"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
@@ -28,10 +29,20 @@ func (ac *Actions) performMove(ctx context.Context, m *consensus.Leadership, act
 	d.Err = err
 	if d.Err == nil {
 		d.Migration = &report
-		ac.progressMu.Lock()
-		ac.progress[act.VM] = report
-		ac.progressMu.Unlock()
+		ac.noteProgress(act.VM, report)
 	}
+}
+
+// noteProgress keeps a source's report on a migration, and drops those of VMs that have left the ledger.
+func (ac *Actions) noteProgress(vm haven.VMID, report haven.MigrationReport) {
+	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		ac.progressMu.Lock()
+		defer ac.progressMu.Unlock()
+		if _, known := ac.progress[vm]; !known {
+			maps.DeleteFunc(ac.progress, func(id haven.VMID, _ haven.MigrationReport) bool { return s.VMs[id] == nil })
+		}
+		ac.progress[vm] = report
+	})
 }
 
 // finishMigration asks a host to resume or discard the copy that a migration left there.

@@ -106,6 +106,7 @@ type Server struct {
 	reconciler *Reconciler
 
 	checksums checksums
+	recorded  recordedLists
 	claiming  chan struct{} // held while a claim or an operator's start is decided
 	planning  sync.Mutex    // held while its admission check runs, which may take longer
 	operating sync.Map      // the IDs of the VMs with a VMRequest in progress

@@ -80,6 +80,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		awaited := recovery.AwaitedConditions(s)
 		rn.readinessChecks.Store(&awaited)
 		rn.trials.update(s, at)
+		rn.writes.prune(s)
 		rn.guardChecksum.Store(rn.guardLists.checksum(s, at))
 		m.input.Store(&in)
 		rn.surveyNetworksIfNewTerm(m)

@@ -2,8 +2,11 @@ package master
 
 import (
 	"context"
+	"slices"
+	"sync"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -17,6 +20,52 @@ func (ac *Actions) copyDefinition(ctx context.Context, act recovery.CopyDefiniti
 		return
 	}
 	d.Err = ac.takeDefinition(answer, d)
+}
+
+// recordedLists caches each host's list of recorded VMs, which goes with every answer to a report. The zero value is
+// ready for concurrent use.
+type recordedLists struct {
+	mu     sync.Mutex
+	byHost map[haven.HostID]recordedList
+}
+
+// recordedList is a result of recordedOn, which is never modified. sha is empty for an empty list.
+type recordedList struct {
+	from recordedSource
+	vms  []peer.RecordedVM
+	sha  string
+}
+
+// recordedSource identifies the ledger and the inventory that a list was made from.
+type recordedSource struct {
+	generation   uint64
+	at           ledger.Position
+	inventorySHA string
+	// listed is 0 while the master still lacks the inventory with that digest.
+	listed int
+}
+
+// of returns the list of a report's host, and its digest.
+func (rl *recordedLists) of(s *ledger.State, at ledger.Position, rep *evidence.HostReport) ([]peer.RecordedVM, string) {
+	rl.mu.Lock()
+	defer rl.mu.Unlock()
+	list := rl.byHost[rep.Host]
+	from := recordedSource{s.Generation, at, rep.InventorySHA, len(rep.LastInventory.VMs)}
+	if list.from == from {
+		return list.vms, list.sha
+	}
+	list.from = from
+	switch vms := recordedOn(s, rep.Host, rep.LastInventory); {
+	case len(vms) == 0:
+		list.vms, list.sha = nil, ""
+	case !slices.Equal(vms, list.vms):
+		list.vms, list.sha = vms, evidence.Fingerprint(vms)
+	}
+	if rl.byHost == nil {
+		rl.byHost = map[haven.HostID]recordedList{}
+	}
+	rl.byHost[rep.Host] = list
+	return list.vms, list.sha
 }
 
 // recordedOn returns the recorded VMs that belong to a host and are in its inventory.

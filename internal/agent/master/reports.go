@@ -10,7 +10,6 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
-	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/agent/host/report"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/api/peer"
@@ -88,10 +87,10 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		return peer.Ack{}, err
 	}
 	rule := sv.watchdogRule(m)
-	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+	sv.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
 		to := recovery.Instruct(s, r.Host, rep.LastInventory, sv.d.Evidence.LastInventoryOf)
 		ack.Protected, ack.SetAside = to.Protected, to.SetAside
-		ack.Recorded = recordedOn(s, r.Host, rep.LastInventory)
+		ack.Recorded, ack.RecordedSHA = sv.recorded.of(s, at, rep)
 		if h := s.Hosts[r.Host]; h != nil {
 			ack.Slot, ack.Drained, ack.PowersOff = h.Slot, s.Drained(h), s.Shutdown.PowersOff(h)
 			if h.Boot == r.Boot {
@@ -114,14 +113,11 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	return ack, nil
 }
 
-// omitKnownLists adds the digests of an answer's lists of VMs, and leaves out the lists that the host has already.
+// omitKnownLists adds the digest of an answer's protected VMs, and leaves out the lists that the host has already.
 func (sv *Server) omitKnownLists(ack *peer.Ack, r *peer.Report) {
 	ack.ProtectedSHA = sv.d.Evidence.ProtectedFingerprint(r.Host, ack.Protected)
 	if ack.ProtectedSHA == r.ProtectedSHA {
 		ack.Protected = nil
-	}
-	if len(ack.Recorded) > 0 {
-		ack.RecordedSHA = evidence.Fingerprint(ack.Recorded)
 	}
 	if ack.RecordedSHA == r.RecordedSHA {
 		ack.Recorded = nil

@@ -28,13 +28,29 @@ func (c *writesCache) of(vm *ledger.VM) vmneeds.Writes {
 	w, known := c.parsed[vm.Definition.SHA]
 	if !known {
 		xml, _ := vm.Definition.Unpack() // A damaged definition also fails to parse.
-		if c.parsed == nil || len(c.parsed) >= ledger.MaxVMs {
+		if c.parsed == nil {
 			c.parsed = map[string]vmneeds.Writes{}
 		}
 		w = vmneeds.ParseWrites(xml)
 		c.parsed[vm.Definition.SHA] = w
 	}
 	return w
+}
+
+// prune drops the definitions that the ledger no longer has, once they are the majority.
+func (c *writesCache) prune(s *ledger.State) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.parsed) <= 2*len(s.VMs) {
+		return
+	}
+	current := map[string]vmneeds.Writes{}
+	for _, vm := range s.VMs {
+		if w, known := c.parsed[vm.Definition.SHA]; known {
+			current[vm.Definition.SHA] = w
+		}
+	}
+	c.parsed = current
 }
 
 // storageDevices describes the fencing.storage of a host for the recovery machine.

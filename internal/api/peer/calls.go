@@ -76,6 +76,7 @@ type Calls struct {
 	CheckMemory        *Endpoint[MemoryRequest, ClaimAnswer]
 	Guard              *Endpoint[GuardReport, GuardList]
 	GuestRecords       *Endpoint[GuestRecordsRequest, GuestRecords]
+	Owners             *Endpoint[OwnersRequest, Owners]
 
 	// The master to a host. A migration's source also calls FinishMigration.
 	Inventory        *Endpoint[uint64, haven.Inventory]
@@ -167,6 +168,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.CheckMemory = add[MemoryRequest, ClaimAnswer](c, "POST "+PathMemory, small, small, strict)
 	c.Guard = add[GuardReport, GuardList](c, "POST "+PathGuard, small, large, lenient)
 	c.GuestRecords = add[GuestRecordsRequest, GuestRecords](c, "POST "+PathGuestRecords, MaxOrderBytes, MaxReportBytes, lenient)
+	c.Owners = add[OwnersRequest, Owners](c, "POST "+PathOwners, MaxOrderBytes, MaxOrderBytes, lenient)
 
 	c.addMastersCalls()
 

@@ -107,3 +107,10 @@ func (c *Cluster) Supervised() map[haven.HostID]bool {
 	}
 	return all
 }
+
+// KeptVMs counts the orders and the autostart records on a host's disk.
+func (h *Host) KeptVMs() (orders, autostarts int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.disk.orders.VMs), len(h.disk.taken)
+}

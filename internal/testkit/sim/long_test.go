@@ -1,11 +1,15 @@
 package sim_test
 
 import (
+	"fmt"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
@@ -34,23 +38,63 @@ func leisurely(yaml string) string {
 	).Replace(yaml)
 }
 
+// loseHostWithJob cuts the power of a host that has just got the VM job, and deletes that VM after its restart.
+func loseHostWithJob(c *sim.Cluster, job int) {
+	h := c.Follower()
+	c.UserStart(h, job)
+	c.Sleep(time.Minute)
+	policy := client.VMAct{Set: haven.Policy{Priority: haven.PriorityHigh}}
+	if err := c.Operate(fmt.Sprintf("/v1/vms/vm%d/policy", job), policy); err != nil {
+		c.Broken("set the policy of vm%d: %v", job, err)
+	}
+	h.PowerOff(false)
+	c.Recovered(10*time.Minute, h.N(), job)
+	h.PowerOn()
+	c.Sleep(10 * time.Minute)
+	c.UserStop(job)
+	c.Sleep(time.Minute)
+	for _, h := range c.Hosts() {
+		h.Machine.UserUndefine(sim.VMID(job))
+	}
+}
+
+// checkJobsAreGone verifies that the ledger and the hosts have no more than the given number of VMs.
+func checkJobsAreGone(c *sim.Cluster, lasting int) {
+	c.Ledger(func(s *ledger.State) {
+		if n := len(s.VMs) + len(s.Recorded); n > lasting {
+			c.Broken("the ledger has %d VMs", n)
+		}
+		for id, override := range s.Overrides {
+			if !override.Missing() {
+				c.Broken("the policy of %s will never expire", id)
+			}
+		}
+	})
+	for _, h := range c.Hosts() {
+		if orders, autostarts := h.KeptVMs(); max(orders, autostarts) > lasting {
+			c.Broken("%s keeps %d orders and %d autostart records", h.ID, orders, autostarts)
+		}
+	}
+}
+
 // TestLongLife checks P8: a cluster's memory and goroutines do not grow with its age. With
-// -args -days N, three hosts run for N days, and each hour one of them loses power.
+// -args -days N, three hosts run for N days. Each hour one of them loses power, and a VM comes and goes.
 func TestLongLife(t *testing.T) {
 	if *flagDays == 0 {
 		t.Skip("it takes minutes for each day: make days")
 	}
 	const samplesPerDay, hoursPerSample = 4, 6
+	const lastingVMs = 3
 	var all []resourceUse
-	r := sim.Play(t, sim.Scenario{Seed: 1, Config: leisurely, VMs: 3, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
+	r := sim.Play(t, sim.Scenario{Seed: 1, Config: leisurely, VMs: lastingVMs, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
+		job := lastingVMs
 		for range *flagDays * samplesPerDay {
 			for range hoursPerSample {
-				h := c.Follower()
-				h.PowerOff(false)
-				c.Recovered(10*time.Minute, h.N())
-				h.PowerOn()
-				c.Sleep(time.Hour)
+				job++
+				loseHostWithJob(c, job)
+				c.Sleep(48 * time.Minute)
 			}
+			checkJobsAreGone(c, lastingVMs)
 			c.DropTranscript()
 			all = append(all, weigh())
 			now := all[len(all)-1]

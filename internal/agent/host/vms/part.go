@@ -36,6 +36,9 @@ type Deps struct {
 	BackingFiles  BackingFilesFunc
 	// CandidatesFile is optional; see agent.Deps.
 	CandidatesFile string
+	// AsideFiles is optional too.
+	AsideFiles AsideFilesFunc
+	Owners     OwnersFunc
 
 	Boot haven.BootID
 	// Boottime reads a monotonic clock that keeps running while the host is suspended.

@@ -144,22 +144,22 @@ func (t *takeovers) unprotected(ctx context.Context, w instructions, inv haven.I
 			clear(t.missingSince)
 		}
 		t.lastHeard = w.At
+		protected := make(map[haven.VMID]bool, len(w.Protected))
 		for _, vm := range w.Protected {
-			delete(t.missingSince, vm.VM)
+			protected[vm.VM] = true
 		}
-		gated := map[haven.VMID]bool{}
+		gated := make(map[haven.VMID]bool, len(w.recorded))
 		for _, vm := range w.recorded {
 			gated[vm.VM] = vm.MayRunElsewhere
 		}
 		for id, was := range t.all {
-			if was.Deferred || (was.Recorded && gated[id]) {
+			if protected[id] || was.Deferred || (was.Recorded && gated[id]) {
 				delete(t.missingSince, id)
 				continue
 			}
 			_, listed := inv.Find(id)
 			since, missing := t.missingSince[id]
 			switch {
-			case slices.ContainsFunc(w.Protected, func(vm haven.VMAssignment) bool { return vm.VM == id }):
 			case !listed && !inv.Complete:
 				delete(t.missingSince, id)
 			case !missing:
