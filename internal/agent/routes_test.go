@@ -113,6 +113,7 @@ var allowedRoles = map[string]string{
 	"POST /v1/master/memory":                 "host",
 	"POST /v1/master/guard":                  "host",
 	"POST /v1/master/guest-records":          "host",
+	"POST /v1/master/owners":                 "host",
 	"POST /v1/agent/take-over":               "host",
 	"GET /v1/incidents/{id}":                 "host viewer operator admin local",
 	"GET /v1/incidents/{id}/recording":       "host viewer operator admin local",

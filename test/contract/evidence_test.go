@@ -57,7 +57,8 @@ var rawFields = []struct {
 			// These store it, or pass it on.
 			"agent/core/evidence", "agent/master/input.go", "recovery/step.go",
 			// These have just received the report, or have selected recent ones.
-			"agent/master/reports.go", "agent/master/confirm.go", "agent/operator/membership/removal.go",
+			"agent/master/reports.go", "agent/master/recorded.go", "agent/master/confirm.go",
+			"agent/operator/membership/removal.go",
 			// These ask what a host had when it failed or fell silent.
 			"agent/watch/detect/disklist.go", "recovery/cut_coverage.go", "recovery/failover/drill/drill.go",
 			"recovery/incident_takeover.go", "recovery/lease_coverage.go", "recovery/predict_routers.go",
@@ -73,6 +74,7 @@ var rawFields = []struct {
 			"agent/host/vms/definitions.go", "agent/operator/membership/routes.go", "recovery/lifecycle.go",
 			"recovery/migration_check.go", "recovery/migration_recheck.go", "recovery/monitor.go", "recovery/protect.go",
 			"recovery/protect_managed.go", "recovery/protect_passengers.go", "recovery/claims_lookups.go",
+			"recovery/deleted.go",
 			// These only choose what to display, or the reason for a wait or a refusal.
 			"agent/master/lifecycle.go", "agent/master/predict/health.go", "agent/operator/enrolment.go",
 			"agent/operator/overview/map.go", "agent/operator/views/condition.go", "agent/operator/views/reading.go",
