@@ -125,7 +125,7 @@ func TestFilesThatWereSetAsideExpire(t *testing.T) {
 	}
 	for version := range asideFilesKept + 5 {
 		setAside(vm1, version, year-time.Duration(version)*time.Second)
-		setAside(vm2, version, time.Hour)
+		setAside(vm2, version, 0)
 	}
 	h.owners = map[haven.VMID]haven.HostID{vm2: "b"}
 	const ofExistingVMs = 2*asideFilesKept + 1 // with the user's file
