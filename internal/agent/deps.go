@@ -91,6 +91,8 @@ type Deps struct {
 	// CandidatesFile, if set, keeps the VMs that a master may just have protected across a crash of the agent. It must
 	// be on a file system that cannot hang.
 	CandidatesFile string
+	// AsideFiles, if set, lists the files that the hypervisor has set aside, so that they can expire.
+	AsideFiles vms.AsideFilesFunc `dep:"optional"`
 	// Hypervisor is nil on a witness, and only there.
 	Hypervisor *Hypervisor `dep:"optional"`
 	// Disks reads the disks of other hosts' VMs.
@@ -178,8 +180,6 @@ type Hypervisor struct {
 	// Dormant lists every VM that has left a trace on this host, while libvirt is not running. It
 	// fails if libvirt may be running.
 	Dormant func(context.Context) ([]haven.VMID, error)
-	// AsideFiles, if set, lists the files that Libvirt has set aside.
-	AsideFiles vms.AsideFilesFunc `dep:"optional"`
 	// Stopper stops VMs for the configured responses.
 	Stopper vms.Stopper
 	// Guests checks whether guests are responsive.

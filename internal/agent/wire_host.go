@@ -21,7 +21,7 @@ func (a *Agent) newVMs() *vms.Parts {
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Disks: a.d.Disks, ListVMsWithoutLibvirt: a.hyp.Dormant,
 		Firmware: a.hyp.Firmware, Guests: a.hyp.Guests, Histories: a.hyp.Histories, Host: a.d.Host, Hypervisor: a.hyp.Libvirt,
 		Incarnation: a.d.Incarnation, Log: a.log, Migrator: a.hyp.Migrator, Needs: a.hyp.Needs, Starts: a.hyp.Starts, WritableDisks: a.hyp.WritableDisks,
-		BackingFiles: a.hyp.BackingFiles, CandidatesFile: a.d.CandidatesFile, AsideFiles: a.hyp.AsideFiles,
+		BackingFiles: a.hyp.BackingFiles, CandidatesFile: a.d.CandidatesFile, AsideFiles: a.d.AsideFiles,
 		Revisions: a.hyp.Revisions, Storage: a.hyp.Storage,
 		State: a.d.State, Stopper: a.hyp.Stopper, AutostartStore: a.d.Taken, Remediator: a.hyp.Remediator,
 		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.vmWatcher, Ledger: a.ledger, Mux: a.mux,

@@ -249,7 +249,7 @@ func (r Real) openHypervisor(d *agent.Deps, disks realDisks, closers *[]func() e
 	d.ImageOwners = r.openImageOwners(closers)
 	h.Usage = usageReader(virt)
 	h.Dormant = virt.Dormant
-	h.AsideFiles = hyp.AsideFiles
+	d.AsideFiles = hyp.AsideFiles
 	d.CandidatesFile = handover.CandidatesFile
 	dir := cfg.DataDir
 	if cfg.API.Socket != "" {
