@@ -100,6 +100,10 @@ func (e Entry) same(o Entry) bool {
 }
 
 func (c NoteIncident) apply(s *State, _ Position) error {
+	if in := s.Incidents[c.ID]; c.EvenIfClosed && in != nil && !in.Open() {
+		s.addTimelineEntry(in, c.Entry)
+		return nil
+	}
 	in, err := s.findOpenIncident(c.ID)
 	if err != nil {
 		return err

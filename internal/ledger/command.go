@@ -210,6 +210,8 @@ type NoteIncident struct {
 	BMCOutageOver bool `json:"bmc_outage_over,omitempty" level:"8"`
 	// StaysOff, if set, replaces Incident.StaysOff.
 	StaysOff string `json:"stays_off,omitempty" level:"6"`
+	// EvenIfClosed adds Entry to an incident that has closed too. Nothing else in that incident changes.
+	EvenIfClosed bool `json:"even_if_closed,omitempty" level:"8"`
 }
 
 // BeginFence records a power command before it is sent.

@@ -319,6 +319,7 @@ func powerEventsHistory() (all []happened) {
 	// The command for the first boot of f switches off its second one.
 	fence("i6", "f", "f1")
 	add(sending("i6"), ended("i6", true), boot("f", 2), CloseIncident{ID: "i6", Outcome: "rebooted", Entry: line("closed")})
+	add(NoteIncident{ID: "i6", Entry: line("refused")}, NoteIncident{ID: "i6", Entry: line("locks released"), EvenIfClosed: true})
 	add(opened("i7", "f", "f2"), note("i7", haven.StepConfirmed), proved("i7", "f", "f2"), powerOn("i7"))
 
 	// A VM crashes, and an operator shuts it down before its restart.

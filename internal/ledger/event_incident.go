@@ -19,7 +19,10 @@ func (c OpenIncident) events(s *State) []Event {
 
 func (c NoteIncident) events(s *State) []Event {
 	in := s.Incidents[c.ID]
-	if in == nil || (c.Entry.What != "" && slices.ContainsFunc(in.Timeline, c.Entry.same)) {
+	if in == nil || !in.Open() {
+		return nil
+	}
+	if c.Entry.What != "" && slices.ContainsFunc(in.Timeline, c.Entry.same) {
 		return nil
 	}
 	kind, text := "incident-goes-on", c.Entry.What
