@@ -9,7 +9,9 @@
 // written. This does not hold for a client that was connected before the cut, such as a
 // mapped RBD, so the driver proves nothing for those.
 //
-// The commands go through the ceph program, so no build needs librados for this.
+// The package also removes a dead host's locks from RBD images; see Unlocker.
+//
+// The commands go through the programs ceph and rbd, so no build needs librados for this.
 package ceph
 
 import (

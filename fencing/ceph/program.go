@@ -53,7 +53,7 @@ func failure(stderr string, exit error) error {
 		lines := strings.Split(strings.TrimSpace(stderr), "\n")
 		message = lines[len(lines)-1]
 	}
-	message = printable(keyText.ReplaceAllString(message, redact.Placeholder))
+	message = withoutKeys(message)
 	switch {
 	case errors.Is(exit, fencing.ErrUnreachable):
 		return fmt.Errorf("%w; check that this host reaches the monitors and that they have a quorum", exit)
@@ -70,6 +70,11 @@ func failure(stderr string, exit error) error {
 	}
 	// This host may have no Ceph client, as a witness does. The master then tries another host.
 	return fmt.Errorf("%w: %w: %q", fencing.ErrUnreachable, exit, message)
+}
+
+// withoutKeys returns a program's message in a form that an error may quote.
+func withoutKeys(message string) string {
+	return printable(keyText.ReplaceAllString(message, redact.Placeholder))
 }
 
 func printable(text string) string {

@@ -108,6 +108,8 @@ type Deps struct {
 	LockRelease lockcheck.StepCommand `dep:"optional"`
 	// NFS finds this host's NFS clients and reaches their servers.
 	NFS *lockcheck.NFS `dep:"optional"`
+	// RBD removes a dead host's locks from RBD images.
+	RBD fence.OpenRBDUnlocker `dep:"optional"`
 	// NFSSetup finds what NFS fencing needs to know about this host.
 	NFSSetup *nfssetup.Machine `dep:"optional"`
 	// Platform makes the client of the configured cloud manager.

@@ -43,7 +43,8 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 
 func (a *Agent) newFence() *fence.Fencer {
 	return fence.New(fence.Deps{
-		Config: a.cfg, Echo: a.d.Echo, Host: a.d.Host, Log: a.log, NFS: a.d.NFS, Step: a.d.LockRelease, EndLease: a.d.EndLease,
+		Config: a.cfg, Echo: a.d.Echo, Host: a.d.Host, Log: a.log, EndLease: a.d.EndLease,
+		NFS: a.d.NFS, RBD: a.d.RBD, Step: a.d.LockRelease,
 		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.taskGoroutines,
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
 		Notices: a.notices, Power: a.power, Prober: a.detect.Prober, SelfFence: a.selffence,

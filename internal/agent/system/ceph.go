@@ -4,11 +4,13 @@ import (
 	"context"
 	"net/netip"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/ceph"
 	"github.com/haven-ha/haven/fencing/command"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
@@ -47,6 +49,23 @@ func (r Real) cephWatcher() *cephhost.Watcher {
 		return nil
 	}
 	return &cephhost.Watcher{Sockets: os.DirFS("/run/ceph"), Program: program}
+}
+
+// rbdUnlocker is a fence.OpenRBDUnlocker. A pool is looked for in the Ceph cluster of the host's fence device that
+// covers it, and otherwise in the default cluster.
+func (r Real) rbdUnlocker(cfg *config.Config, host haven.HostID, pool string) (fence.RBDUnlocker, error) {
+	program, err := command.NewTool(r.FenceLauncher, "/usr/bin/rbd", ceph.UnlockTimeout, ceph.UnlockParallel)
+	if err != nil {
+		return nil, err
+	}
+	dead := cfg.Hosts[host]
+	unlocker := ceph.Unlocker{Program: program, Addresses: slices.Concat(dead.Addresses(), dead.StorageAddresses)}
+	for _, name := range dead.Fencing.Storage {
+		if d := dead.Fencing.Devices[name]; d.Driver == "ceph" && slices.Contains(d.Covers.RBDPools, pool) {
+			unlocker.Conf = d.Ceph.Conf
+		}
+	}
+	return unlocker, nil
 }
 
 func cephAddresses(h config.Host) []netip.Addr {

@@ -134,6 +134,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		return d, nil, err
 	}
 	d.LockRelease, d.Ceph = r.lockRelease, r.cephWatcher()
+	d.RBD = r.rbdUnlocker
 	d.NFS = &lockcheck.NFS{Root: os.DirFS("/"), Holding: d.Machine.LockedMounts, FollowLinks: d.Machine.ResolveSymlinks, UnsafeFile: filepath.Join(cfg.DataDir, lockcheck.UnsafeFileName)}
 	d.NFSSetup = &nfssetup.Machine{Net: d.Net, MountTable: d.Machine.MountTable, Source: d.Machine.SourceAddress, HasAddress: d.Machine.HasAddress, Resolve: d.Machine.ResolveSymlinks}
 	d.Unfencer = r.Unfencer(fences, storage, d.Boot)

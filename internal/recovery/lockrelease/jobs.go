@@ -14,24 +14,32 @@ import (
 type Settings struct {
 	Steps []config.LockRelease
 	NFS   bool // use Haven's built-in release for NFSv4
+	RBD   bool // remove locks from RBD images
 }
 
 // SettingsOf returns the Settings of a configuration.
 func SettingsOf(c *config.Config) Settings {
-	return Settings{Steps: c.LockRelease, NFS: c.Restart.ReleaseNFSLocks}
+	return Settings{Steps: c.LockRelease, NFS: c.Restart.ReleaseNFSLocks, RBD: true}
 }
 
 // Job identifies one release for one incident.
 type Job struct {
 	Incident haven.IncidentID
 	Host     haven.HostID
-	// Step is the name of a lock_release step, or the server of a built-in release.
+	// Step is the name of a lock_release step, the server of a built-in release, or "rbd:" and RBDPool.
 	Step string
 	// Owner is the client identity for a built-in release, and otherwise empty.
 	Owner string
+	// RBDPool is the Ceph pool for a removal of RBD locks, and otherwise empty.
+	RBDPool string
 }
 
-// Client returns the NFS client of a built-in release, and the zero value for a configured step.
+// sameKind reports whether two jobs release locks in the same way.
+func (j Job) sameKind(other Job) bool {
+	return (j.Owner == "") == (other.Owner == "") && (j.RBDPool == "") == (other.RBDPool == "")
+}
+
+// Client returns the NFS client of a built-in release, and the zero value for other jobs.
 func (j Job) Client() ledger.ReleasedClient {
 	if j.Owner == "" {
 		return ledger.ReleasedClient{}
@@ -45,7 +53,18 @@ type coverage struct {
 	path string
 }
 
-// coverages returns the jobs of an incident that DueIncidents returned, once for each of their paths.
+// jobs returns the jobs of an incident that DueIncidents returned. One may be listed more than once.
+func (c Settings) jobs(now time.Time, s *ledger.State, in *ledger.Incident) (all []Job) {
+	for _, covering := range c.coverages(now, s, in) {
+		all = append(all, covering.Job)
+	}
+	if c.RBD && in.Proof != nil && sinceProof(now, s, in) <= RBDWindow {
+		all = append(all, rbdJobs(s, in)...)
+	}
+	return all
+}
+
+// coverages returns those jobs of an incident for which a start may wait, once for each of their paths.
 func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident) (all []coverage) {
 	if c.NFS && !tooLate(now, s, in) {
 		for _, m := range Releasable(s, in.Host) {
@@ -66,17 +85,22 @@ func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident)
 // tooLate reports whether the time for a built-in release has passed. By then the host may have been
 // switched on by hand, and its lease is running out anyway.
 func tooLate(now time.Time, s *ledger.State, in *ledger.Incident) bool {
+	return sinceProof(now, s, in) > BootWindow
+}
+
+// sinceProof returns the age of what permits an incident's releases.
+func sinceProof(now time.Time, s *ledger.State, in *ledger.Incident) time.Duration {
 	h := s.Hosts[in.Host]
 	proof := basisOf(h, in)
 	if h != nil && h.ShutdownProof != nil && h.ShutdownProof.Boot == in.Boot {
 		proof = *h.ShutdownProof // After a shutdown, the incident's proof only repeats this earlier one.
 	}
-	return now.Sub(proof.At) > BootWindow
+	return now.Sub(proof.At)
 }
 
 // HasJobs reports whether there is anything to release for an incident that DueIncidents returned.
 func (c Settings) HasJobs(now time.Time, s *ledger.State, in *ledger.Incident) bool {
-	return len(c.coverages(now, s, in)) > 0
+	return len(c.jobs(now, s, in)) > 0
 }
 
 // Awaiting returns the VMs whose start should wait, because a lock on their disks is about to be released. tried
@@ -99,7 +123,7 @@ func (c Settings) Awaiting(now time.Time, s *ledger.State, tried map[Job]bool) m
 func (c Settings) Unfinished(now time.Time, s *ledger.State, finished map[Job]bool) map[haven.IncidentID]bool {
 	unfinished := map[haven.IncidentID]bool{}
 	for _, in := range DueIncidents(now, s) {
-		unfinished[in.ID] = slices.ContainsFunc(c.coverages(now, s, in), func(c coverage) bool { return !finished[c.Job] })
+		unfinished[in.ID] = slices.ContainsFunc(c.jobs(now, s, in), func(job Job) bool { return !finished[job] })
 	}
 	return unfinished
 }

@@ -1,5 +1,6 @@
 // Package lockrelease decides when the master releases a dead host's locks on shared
-// storage (P11), with the built-in NFSv4 release or a configured step. It does no I/O.
+// storage (P11), with the built-in NFSv4 release, a configured step or the removal of RBD locks.
+// It does no I/O.
 //
 // A storage server knows a client by its name or address, not by its boot. A proof of
 // death covers one boot only, so the proof is necessary but not sufficient: no
@@ -28,7 +29,7 @@ const (
 	// the pauses, the attempts span about four minutes, enough for a server restart.
 	MaxAttempts = 10
 	// MaxRunning limits the commands that run at once. OpenSSH starts to drop connections when ten are waiting to
-	// authenticate. Built-in releases are counted separately, with the same limit.
+	// authenticate. Built-in releases and removals of RBD locks are each counted separately, with the same limit.
 	MaxRunning = 8
 
 	maxPause = time.Minute
@@ -114,12 +115,12 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 	due := map[Job]bool{}
 	for _, incident := range DueIncidents(now, s) {
 		objection := Check(now, s, incident, in.Hosts[incident.Host])
-		for _, c := range m.settings.coverages(now, s, incident) {
-			due[c.Job] = true
-			if m.jobs[c.Job] == nil && releasedBefore(incident, c.Job) {
-				m.jobs[c.Job] = &progress{finished: true}
+		for _, job := range m.settings.jobs(now, s, incident) {
+			due[job] = true
+			if m.jobs[job] == nil && releasedBefore(incident, job) {
+				m.jobs[job] = &progress{finished: true}
 			}
-			m.advance(now, c.Job, objection, &out)
+			m.advance(now, job, objection, &out)
 		}
 	}
 	for job, p := range m.jobs {
@@ -128,8 +129,8 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 		case p.running:
 			p.cancel(job, &out)
 		default:
-			if !p.finished && missedWindow(now, s, job) {
-				out.report(job, "gave-up", "lock release %s was given up %s after the proof; the locks end with the server's lease", job.Step, BootWindow)
+			if !p.finished {
+				out.reportMissedWindow(now, s, job)
 			}
 			delete(m.jobs, job)
 			continue
@@ -141,15 +142,16 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 	return out
 }
 
-// missedWindow reports whether it has become too late for a built-in release while its incident is still open.
-func missedWindow(now time.Time, s *ledger.State, job Job) bool {
+// reportMissedWindow reports an unfinished job if it has become too late for it.
+func (o *Output) reportMissedWindow(now time.Time, s *ledger.State, job Job) {
+	const givenUp = "lock release %s was given up %s after the proof; %s"
 	switch in := s.Incidents[job.Incident]; {
-	case job.Owner == "": // The job is a configured step, not the built-in release.
-		return false
-	case in == nil || !in.Open(): // No protected VM waits for the locks any more.
-		return false
-	default:
-		return in.Proof != nil && tooLate(now, s, in)
+	case in == nil || in.Proof == nil:
+	case job.RBDPool != "" && sinceProof(now, s, in) > RBDWindow:
+		o.report(job, "", givenUp, job.Step, plain.Duration(RBDWindow), "Ceph ends the locks by itself")
+	case !in.Open(): // No protected VM waits for the locks any more.
+	case job.Owner != "" && tooLate(now, s, in):
+		o.report(job, "gave-up", givenUp, job.Step, BootWindow, "the locks end with the server's lease")
 	}
 }
 
@@ -189,7 +191,7 @@ func (m *Machine) advance(now time.Time, job Job, o Objection, out *Output) {
 			p.explained = true
 			out.report(job, "", "lock release %s is waiting: %s", job.Step, o.Why)
 		}
-	case !now.Before(p.next) && m.running(job.Owner != "") < MaxRunning:
+	case !now.Before(p.next) && m.runningLike(job) < MaxRunning:
 		p.running, p.waiting = true, time.Time{}
 		out.Start = append(out.Start, job)
 	}
@@ -218,15 +220,20 @@ func (m *Machine) finish(now time.Time, r Result, out *Output) {
 	case p.attempts >= MaxAttempts:
 		p.finished = true
 		out.report(r.Job, "gave-up", "lock release %s failed %d times and is not tried again: %v", r.Step, p.attempts, r.Err)
-	case !cancelled && !p.failed:
+	case cancelled:
+	case !p.failed:
 		p.failed = true
 		out.report(r.Job, "failed", "lock release %s failed and will be tried again: %v", r.Step, r.Err)
+	case r.RBDPool != "":
+		p.finished = true
+		out.report(r.Job, "", "lock release %s failed again, so a guest's first write may wait for Ceph to end the lock: %v", r.Step, r.Err)
 	}
 }
 
-func (m *Machine) running(builtIn bool) (n int) {
-	for job, p := range m.jobs {
-		if p.running && builtIn == (job.Owner != "") {
+// runningLike counts the running jobs of a job's kind.
+func (m *Machine) runningLike(job Job) (n int) {
+	for other, p := range m.jobs {
+		if p.running && job.sameKind(other) {
 			n++
 		}
 	}
@@ -241,5 +248,8 @@ func (p *progress) cancel(job Job, out *Output) {
 }
 
 func (o *Output) report(job Job, alarm, format string, args ...any) {
+	if job.RBDPool != "" {
+		alarm = "" // Ceph ends the lock by itself, before an operator could.
+	}
 	o.Reports = append(o.Reports, Report{Job: job, Alarm: alarm, Text: fmt.Sprintf(format, args...)})
 }

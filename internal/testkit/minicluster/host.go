@@ -221,6 +221,9 @@ func (h *Host) startAgent() error {
 	if err != nil {
 		return fmt.Errorf("start agent on %s: %w", h.ID, err)
 	}
+	if h.c.opts.Deps != nil {
+		h.c.opts.Deps(&deps)
+	}
 	a, err := agent.New(deps)
 	if err != nil {
 		closeDeps()

@@ -22,6 +22,7 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/fencing/ipmi"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
+	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/operator/nfssetup"
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
@@ -65,6 +66,8 @@ type Options struct {
 	UUID func(haven.HostID) string
 	// NFS returns a host's NFS mounts and routes; nil for none.
 	NFS func(*Host) *nfssetup.Machine
+	// Deps changes what an agent is given; nil for nothing.
+	Deps func(*agent.Deps)
 	// OnEvent receives the world's events. It must not call back into the world.
 	OnEvent func(world.Event)
 	// Log makes the logger of one host.

@@ -173,7 +173,7 @@ func (c *Cluster) MakePool(ctx context.Context, name string) error {
 
 // RBD runs the rbd program as the administrator.
 func (c *Cluster) RBD(ctx context.Context, args ...string) (string, error) {
-	return c.run(ctx, append([]string{"rbd", "-c", c.Conf(), "--no-progress"}, args...)...)
+	return c.run(ctx, append([]string{"rbd", "-c", c.Conf()}, args...)...)
 }
 
 // config returns the ceph.conf for daemons and clients. Its settings are unsafe for

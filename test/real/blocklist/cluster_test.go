@@ -1,6 +1,6 @@
 //go:build ceph
 
-// Package blocklist tests the fence driver ceph on a real Ceph, with qemu-io as the writer.
+// Package blocklist tests the fence driver ceph and the removal of RBD locks on a real Ceph, with qemu-io as the writer.
 package blocklist
 
 import (

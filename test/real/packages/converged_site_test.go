@@ -27,6 +27,8 @@ type convergedSite struct {
 	ceph *cephtest.Cluster
 	// boots counts how often the VM of each host should have booted.
 	boots map[string]uint32
+	// removedLocks counts the RBD locks that Haven has removed after a host was switched off.
+	removedLocks int
 	// said is the last status that was logged, and log is all of them since the event began.
 	said string
 	log  []string
@@ -208,6 +210,7 @@ func (s *convergedSite) awaitCommand(host, line string) {
 }
 
 // awaitHealthy waits, without a command to Haven or Ceph, until both are whole and no host is on the blocklist.
+// An entry for a whole host has the nonce 0. A broken lock leaves one for its owner alone, which expires by itself.
 func (s *convergedSite) awaitHealthy() {
 	s.t.Helper()
 	const check = "haven status --check && haven status | grep -z '3 of 3 healthy.*3 of 3 protected.*none open'"

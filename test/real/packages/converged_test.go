@@ -4,6 +4,8 @@ package packages
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os/exec"
@@ -13,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab/guestos"
 )
@@ -51,6 +54,9 @@ func TestConverged(t *testing.T) {
 	// A host that drops out three times in ten minutes is rightly called unstable. The events
 	// between the failures restart every agent, which begins that count again.
 	failEach("off")
+	if played == 3 && s.removedLocks == 0 {
+		t.Error("Haven has removed no RBD lock of a host that was switched off")
+	}
 	play("roll", s.rollWithSlowRecovery)
 	failEach("unplug")
 	play("shutdown", s.shutDown)
@@ -103,6 +109,7 @@ func (s *convergedSite) failHost(fault, victim string) {
 	// Haven powers off only three hosts an hour.
 	s.hosts[victim].run("haven fence cap reset")
 	untouched, boot := s.bootsAndPowerCommands(others...), s.journal(victim).Nonce
+	locker := s.lockerOf(victim)
 	release := s.holdInPOST(victim)
 	struck := time.Now()
 	s.do(fault, victim)
@@ -127,6 +134,9 @@ func (s *convergedSite) failHost(fault, victim string) {
 	if fault == "unplug" {
 		s.hosts[others[0]].run("ceph osd blocklist ls | grep '^" + storageAddress(victim) + ":0/0 '")
 	}
+	if fault == "off" {
+		s.checkLockRemoval(victim, locker)
+	}
 
 	release()
 	s.do("on", victim)
@@ -135,6 +145,53 @@ func (s *convergedSite) failHost(fault, victim string) {
 		t.Errorf("another host was fenced or reset:\n%sbefore:\n%s", now, untouched)
 	}
 	s.neverSaid("(" + strings.Join(others, "|") + ") has failed")
+}
+
+// lockerOf returns the Ceph client that has locked the image of a host's VM.
+func (s *convergedSite) lockerOf(host string) string {
+	s.t.Helper()
+	// After a migration, the guest takes the lock with its next write.
+	line := s.hosts[host].comes(fmt.Sprintf("rbd --id haven-store lock ls vms/%s 2>/dev/null | grep -F ' %s:0/'", vmOf(host), storageAddress(host)))
+	return strings.Fields(line)[0]
+}
+
+// checkLockRemoval reads in a host's latest incident what Haven did about a locker. If that client's watch ran out
+// while Ceph stalled, the new QEMU can break the lock before Haven does.
+func (s *convergedSite) checkLockRemoval(host, locker string) {
+	s.t.Helper()
+	survivor := s.hosts[s.others(host)[0]]
+	read := func(command string, into any) error {
+		out, err := survivor.try("haven " + command + " -o json 2>/dev/null")
+		return errors.Join(err, json.Unmarshal([]byte(out), into))
+	}
+	var outcome string
+	must.Retry(s.t, limit, time.Second, "the removal of the lock in the time line", func() error {
+		var all []client.Incident
+		err := read("incidents", &all)
+		i := slices.IndexFunc(all, func(in client.Incident) bool { return string(in.Host) == host })
+		if i < 0 {
+			return errors.Join(err, fmt.Errorf("%s has no incident", host))
+		}
+		var latest client.Incident
+		err = read("explain "+string(all[i].ID), &latest)
+		var lines []string
+		for _, e := range latest.Timeline {
+			lines = append(lines, e.At.Format("15:04:05.0 ")+e.What)
+			if text, ok := strings.CutPrefix(e.What, "lock release rbd:vms succeeded: "); ok {
+				outcome = text
+				s.t.Logf("the time line of %s:\n%s", latest.ID, strings.Join(lines, "\n"))
+				return nil
+			}
+		}
+		return errors.Join(err, fmt.Errorf("it has:\n%s", strings.Join(lines, "\n")))
+	})
+	named := strings.Contains(outcome, "("+locker+" at "+storageAddress(host)+":")
+	switch {
+	case named && strings.HasPrefix(outcome, "removed 1 lock"):
+		s.removedLocks++
+	case named && strings.HasPrefix(outcome, "left"):
+		s.t.Errorf("Haven did not remove the lock of %s: %s", host, outcome)
+	}
 }
 
 // awaitCephWrite returns the time at which Ceph has accepted the write of a new client.

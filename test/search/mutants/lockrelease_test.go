@@ -50,6 +50,14 @@ func lockReleaseMutants() []mutant {
 			old: "case haven.ProofPowerOff, ", new: "case haven.ProofDevice, haven.ProofPowerOff, ", tests: decide, only: "TestNoReleaseForAHostThatMayRun",
 		},
 		{
+			name: "lock release: an RBD lock is removed without a proof", promise: "P11", file: decide + "/jobs.go",
+			old: "c.RBD && in.Proof != nil", new: "c.RBD", tests: decide, only: "TestRevokedLeaseRemovesNoRBDLock",
+		},
+		{
+			name: "lock release: another address's RBD lock is removed", promise: "P11", file: "fencing/ceph/unlock.go",
+			old: " || !u.isOfHost(lock)", new: "", tests: "fencing/ceph", only: "TestOnlyAutomaticLocksOfTheHostAreRemoved",
+		},
+		{
 			name: "lock release: one of two known identities is guessed", promise: "P11", file: check + "/identity.go",
 			old: "case 1:", new: "case 1, 2:", tests: check, only: "TestNFSIdentityFollowsServerAndHostnameChanges",
 		},

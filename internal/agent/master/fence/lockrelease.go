@@ -43,12 +43,12 @@ type lockReleaser struct {
 func (fc *Fencer) RunLockRelease(ctx context.Context, term *consensus.Leadership) {
 	defer fc.releases.Store(lockrelease.Output{})
 	config.Follow(ctx, config.Select(fc.d.Config, fc.releaseSettings), func(ctx context.Context, settings lockrelease.Settings) {
-		if !settings.NFS && len(settings.Steps) == 0 {
+		if !settings.NFS && !settings.RBD && len(settings.Steps) == 0 {
 			return
 		}
 		r := &lockReleaser{
 			fc: fc, term: term, settings: settings, machine: lockrelease.New(settings),
-			cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, 2*lockrelease.MaxRunning),
+			cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, 3*lockrelease.MaxRunning),
 		}
 		r.run(ctx)
 	})
@@ -57,7 +57,9 @@ func (fc *Fencer) RunLockRelease(ctx context.Context, term *consensus.Leadership
 // releaseSettings returns the lock release settings, without the methods for which Deps has no implementation.
 func (fc *Fencer) releaseSettings(c *config.Config) lockrelease.Settings {
 	settings := lockrelease.SettingsOf(c)
-	if settings.NFS = settings.NFS && fc.d.NFS != nil; fc.d.Step == nil {
+	settings.NFS = settings.NFS && fc.d.NFS != nil
+	settings.RBD = settings.RBD && fc.d.RBD != nil
+	if fc.d.Step == nil {
 		settings.Steps = nil
 	}
 	return settings
@@ -181,6 +183,9 @@ func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootI
 // release runs one step once. The checks that take time come first, so that the
 // ledger and the heartbeats are checked last, right before the command starts.
 func (r *lockReleaser) release(ctx context.Context, job lockrelease.Job) (string, error) {
+	if job.RBDPool != "" {
+		return r.releaseRBD(ctx, job) // It ends no lock on a file, so it need not wait for their test.
+	}
 	if err := r.fc.d.BeforeRelease(ctx, r.term, job.Incident); err != nil {
 		return "", fmt.Errorf("test the image locks: %w", err)
 	}
@@ -196,13 +201,18 @@ func (r *lockReleaser) release(ctx context.Context, job lockrelease.Job) (string
 	if err != nil {
 		return "", err
 	}
-	if err := r.fc.checkSilent(ctx, job.Host); err != nil {
-		return "", err
-	}
-	if err := r.lastCheck(ctx, job); err != nil {
+	if err := r.checkMayRelease(ctx, job); err != nil {
 		return "", err
 	}
 	return r.fc.whileSilent(ctx, job.Host, command)
+}
+
+// checkMayRelease probes the dead host, and then makes the last check.
+func (r *lockReleaser) checkMayRelease(ctx context.Context, job lockrelease.Job) error {
+	if err := r.fc.checkSilent(ctx, job.Host); err != nil {
+		return err
+	}
+	return r.lastCheck(ctx, job)
 }
 
 // lastCheck verifies leadership, and then checks the ledger and the heartbeats once more.
@@ -233,7 +243,6 @@ func (r *lockReleaser) whyNotAllowed(job lockrelease.Job) string {
 }
 
 // record logs a report, adds it to the incident and notifies if it is an alarm.
-// The ledger refuses lines for a closed incident; those are in the log only.
 func (r *lockReleaser) record(ctx context.Context, at time.Time, report lockrelease.Report) {
 	fc := r.fc
 	if report.Alarm == "" {
@@ -244,7 +253,10 @@ func (r *lockReleaser) record(ctx context.Context, at time.Time, report lockrele
 			DedupKey: report.Step + "/" + report.Alarm, Text: plain.WithSubject(report.Host, report.Text),
 		})
 	}
-	note := ledger.NoteIncident{ID: report.Incident, ReleasedNFSClient: report.Released, Entry: ledger.Entry{At: at, Term: r.term.Term, By: fc.d.Host, What: report.Text}}
+	note := ledger.NoteIncident{
+		ID: report.Incident, ReleasedNFSClient: report.Released, EvenIfClosed: true,
+		Entry: ledger.Entry{At: at, Term: r.term.Term, By: fc.d.Host, What: report.Text},
+	}
 	if err := fc.d.Consensus.Propose(ctx, note); err != nil && ctx.Err() == nil {
 		fc.d.Log.Warn("could not record a lock release in the incident", "incident", report.Incident, "error", err)
 	}

@@ -31,8 +31,9 @@ type Deps struct {
 	Echo detect.Echo
 	Host haven.HostID
 	Log  *slog.Logger
-	// for the two kinds of lock release; either may be nil
+	// for the three kinds of lock release; each may be nil
 	NFS  *lockcheck.NFS
+	RBD  OpenRBDUnlocker
 	Step lockcheck.StepCommand
 	// nil if no helpers are configured
 	EndLease HelperLeaseEnd
