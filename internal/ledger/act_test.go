@@ -103,7 +103,8 @@ func TestRoutineCommandsPushNothingElseOutOfTheAuditLog(t *testing.T) {
 		"POST /v1/vms/tokens/start", `POST /v1/vms/web/policy {"protect":"yes"}`, "POST /v1/hosts/a/maintenance",
 		"GET /v1/raft/snapshot", "migrate from a to b",
 	}
-	s := build(t, append(three(), RaiseLevel{Level: Newest, At: stamp})...)
+	s := build(t, three()...)
+	s.Level = auditClassLevel
 	at := stamp
 	add := func(what string) {
 		at = at.Add(time.Second)

@@ -152,7 +152,7 @@ func TestOversizedDefinitionFailsTheCheck(t *testing.T) {
 	if r.State == client.ReadinessReady || len(r.Problems) == 0 {
 		t.Fatalf("the check passes: %s", r.Summary)
 	}
-	const want = "web2 and web10 would not be restarted: the definition is too large: it has 1300000 bytes, and the limit is 1048576"
+	const want = "web2, web10 would not be restarted: the definition is too large: it has 1300000 bytes, and the limit is 1048576"
 	if got := r.Problems[0].Text(); !strings.Contains(got, want) || !strings.Contains(got, "virsh edit") {
 		t.Errorf("the problem is %q", got)
 	}
