@@ -63,6 +63,15 @@ type Route struct {
 	// send becomes an ordinary error response.
 	Stream func(ctx context.Context, c *Call, send func([]byte) error) error
 
+	// Concurrent GET requests for a route with AccessViewer share one call of Serve, and all such calls share a part
+	// of the agent's time. Serve must call Pause before it waits for anything. Its Call does not name the caller: the
+	// role is viewer, and From only shows whether a host asks. The next two fields make exceptions.
+
+	// PerRole shares an answer only between callers of one role, and passes that role to Serve.
+	PerRole bool
+	// Instant is for an answer that costs almost nothing. It is computed for each caller, and never waits.
+	Instant bool
+
 	// The remaining fields describe the route in the OpenAPI document. Routes between hosts do not need them.
 
 	Summary string  // one sentence
@@ -175,8 +184,8 @@ const requestTimeout = 15 * time.Second
 type Config struct {
 	Cluster string
 	Routes  []Route
-	// ViewerHandlers are plain handlers that require AccessViewer, such as the metrics. Open handlers require no
-	// authentication, and serve public content such as the dashboard's files.
+	// ViewerHandlers are plain handlers that require AccessViewer, such as the metrics. Their answers are shared like
+	// those of routes. Open handlers require no authentication, and serve public content such as the dashboard's files.
 	ViewerHandlers, Open map[string]http.Handler
 	// Sessions authenticates tokens and cookies. If it is nil, only certificates and the local socket work.
 	Sessions *Sessions
@@ -192,7 +201,11 @@ func Handler(c Config) http.Handler {
 	if c.Refusals == nil {
 		c.Refusals = obs.NewRefusals(c.Log, nil)
 	}
-	s := &server{cluster: c.Cluster, sessions: c.Sessions, revoked: c.Revoked, log: c.Log, refusals: c.Refusals, limiter: ratelimit.New(time.Second/requestRate, requestBurst, maxClients)}
+	s := &server{
+		cluster: c.Cluster, sessions: c.Sessions, revoked: c.Revoked, log: c.Log, refusals: c.Refusals,
+		limiter:      ratelimit.New(time.Second/requestRate, requestBurst, maxClients),
+		localReaders: newReaders(), remoteReaders: newReaders(),
+	}
 	mux := http.NewServeMux()
 	for _, r := range c.Routes {
 		mux.Handle(r.Pattern, s.route(r))
@@ -206,7 +219,6 @@ func Handler(c Config) http.Handler {
 	origin := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !s.exemptFromRateLimit(r) && !s.limiter.Take(remoteIP(r), 1, time.Now()) {
-			w.Header().Set("Retry-After", "1")
 			s.writeError(w, r, problem(http.StatusTooManyRequests, "too many requests", fmt.Sprintf("the limit is %d per second", requestRate)))
 			return
 		}
@@ -215,7 +227,7 @@ func Handler(c Config) http.Handler {
 			return
 		}
 		if _, pattern := mux.Handler(r); pattern == "" {
-			unmatched := statusRecorder{head: http.Header{}}
+			unmatched := recordedAnswer{head: http.Header{}}
 			mux.ServeHTTP(&unmatched, r)
 			s.notServed(w, r, unmatched)
 			return
@@ -231,6 +243,8 @@ type server struct {
 	log      *slog.Logger
 	refusals *obs.Refusals
 	limiter  *ratelimit.ByAddress
+	// Root on the local socket has a quota of its own, and so gets answers however many others read.
+	localReaders, remoteReaders *readers
 }
 
 func (s *server) guard(h http.Handler) http.Handler {
@@ -239,7 +253,7 @@ func (s *server) guard(h http.Handler) http.Handler {
 			s.writeError(w, r, err)
 			return
 		}
-		h.ServeHTTP(w, r)
+		s.shareHandler(w, r, h)
 	})
 }
 
@@ -256,22 +270,30 @@ func (s *server) route(route Route) http.Handler {
 			return
 		}
 		c.Body = body
-		if route.Stream != nil {
+		switch {
+		case route.Stream != nil:
 			s.stream(w, r, route, c)
-			return
+		case route.isShared():
+			s.shareRoute(w, r, route, c)
+		default:
+			s.answer(w, r, route, c)
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
-		defer cancel()
-		answer, err := route.Serve(ctx, c)
-		if err == nil {
-			answer, err = route.page(answer, c)
-		}
-		if err != nil {
-			s.writeError(w, r, err)
-			return
-		}
-		s.write(w, r, http.StatusOK, "application/json", answer)
 	})
+}
+
+// answer calls a route and writes its result.
+func (s *server) answer(w http.ResponseWriter, r *http.Request, route Route, c *Call) {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	answer, err := route.Serve(ctx, c)
+	if err == nil {
+		answer, err = route.page(answer, c)
+	}
+	if err != nil {
+		s.writeError(w, r, err)
+		return
+	}
+	s.write(w, r, http.StatusOK, "application/json", answer)
 }
 
 func (s *server) write(w http.ResponseWriter, r *http.Request, status int, kind string, v any) {
@@ -316,6 +338,9 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	e := ErrorOf(err)
 	if e.Status >= http.StatusInternalServerError && e.Status != http.StatusServiceUnavailable {
 		s.log.Warn("request failed", "path", r.URL.Path, "error", err)
+	}
+	if isOverload(e) {
+		w.Header().Set("Retry-After", "1")
 	}
 	s.noteRefusal(w, r, e)
 	s.write(w, r, e.Status, problemType, e.Problem)

@@ -21,7 +21,7 @@ const (
 
 // exemptFromRateLimit reports whether a request comes from a host of the cluster or through the local socket.
 func (s *server) exemptFromRateLimit(r *http.Request) bool {
-	if r.Context().Value(localKey{}) != nil {
+	if isLocal(r) {
 		return true
 	}
 	if r.TLS == nil {
@@ -29,6 +29,18 @@ func (s *server) exemptFromRateLimit(r *http.Request) bool {
 	}
 	who, err := pki.PeerIdentity(*r.TLS)
 	return err == nil && who.IsHost() && who.Cluster == s.cluster
+}
+
+const busyTitle = "busy"
+
+// errBusy is the error for a read that does not fit into the readers' quota.
+func errBusy() error {
+	return problem(http.StatusServiceUnavailable, busyTitle, "the agent has too many reads to answer; try again, or poll less often")
+}
+
+// isOverload reports whether a request was refused because there are too many.
+func isOverload(e *client.Error) bool {
+	return e.Status == http.StatusTooManyRequests || (e.Status == http.StatusServiceUnavailable && e.Title == busyTitle)
 }
 
 // noteRefusal logs and counts a request that was refused for its credentials, term, size or rate.
@@ -51,10 +63,11 @@ func (s *server) noteRefusal(w http.ResponseWriter, r *http.Request, e *client.E
 		kind = "stale" // a request from an earlier master term
 	case http.StatusRequestEntityTooLarge:
 		kind = "body"
-	case http.StatusTooManyRequests:
-		kind = "rate"
 	default:
-		return
+		if !isOverload(e) {
+			return
+		}
+		kind = "rate"
 	}
 	s.refusals.Refuse(remoteIP(r), kind, "method", r.Method, "path", r.URL.Path, "why", e.Detail)
 }

@@ -140,18 +140,8 @@ func operationID(pattern string) string {
 	return strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "v1" }), "_")
 }
 
-// statusRecorder is a ResponseWriter that captures the mux's response to an unmatched request.
-type statusRecorder struct {
-	head   http.Header
-	status int
-}
-
-func (r *statusRecorder) Header() http.Header         { return r.head }
-func (r *statusRecorder) Write(b []byte) (int, error) { return len(b), nil }
-func (r *statusRecorder) WriteHeader(status int)      { r.status = status }
-
 // notServed answers an unmatched request with a problem document. client.ExplainOlderAgent depends on its text.
-func (s *server) notServed(w http.ResponseWriter, r *http.Request, unmatched statusRecorder) {
+func (s *server) notServed(w http.ResponseWriter, r *http.Request, unmatched recordedAnswer) {
 	if unmatched.status == http.StatusMethodNotAllowed {
 		allow := unmatched.head.Get("Allow")
 		w.Header().Set("Allow", allow)

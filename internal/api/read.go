@@ -101,6 +101,11 @@ func setAndMatchETag(w http.ResponseWriter, r *http.Request, data []byte) bool {
 	tag := `"` + hex.EncodeToString(sum[:12]) + `"`
 	w.Header().Set("ETag", tag)
 	w.Header().Set("Cache-Control", "no-store") // Only clients that handle ETags explicitly should keep responses.
+	return hasAnswer(r, tag)
+}
+
+// hasAnswer reports whether the request's If-None-Match names the ETag.
+func hasAnswer(r *http.Request, tag string) bool {
 	for known := range strings.SplitSeq(r.Header.Get("If-None-Match"), ",") {
 		if strings.TrimPrefix(strings.TrimSpace(known), "W/") == tag {
 			return true

@@ -38,10 +38,12 @@ func LocalContext(ctx context.Context, _ net.Conn) context.Context {
 	return context.WithValue(ctx, localKey{}, true)
 }
 
+func isLocal(r *http.Request) bool { return r.Context().Value(localKey{}) != nil }
+
 // identify authenticates a request, and returns the caller and the method used.
 func (s *server) identify(r *http.Request) (who caller, via Via, err error) {
 	switch {
-	case r.Context().Value(localKey{}) != nil:
+	case isLocal(r):
 		return caller{Cluster: s.cluster, Role: pki.RoleAdmin, Name: "root"}, ViaLocal, nil
 	case r.TLS == nil:
 		return caller{}, "", unauthenticated("no certificate")
@@ -156,6 +158,7 @@ func remoteIP(r *http.Request) string { return netx.IPOf(r.RemoteAddr) }
 func WhoAmI() Route {
 	return Route{
 		Pattern: "GET " + client.PathWhoAmI, Access: AccessViewer, Summary: "The caller's name and role, and how it was authenticated.", Answer: client.WhoAmI{},
+		Instant: true,
 		Serve: func(_ context.Context, c *Call) (any, error) {
 			return client.WhoAmI{Name: c.Name, Role: string(c.Role), Via: string(c.Via)}, nil
 		},

@@ -4,6 +4,9 @@ const ANSWER_MS = 8000;   // an answer to a question that takes longer is none
 const ACT_MS = 25000;     // power commands take their time
 const QUIET_MS = 25000;   // the stream says something every 15 s, if only that it lives
 const GATHER_MS = 60;     // events come in flocks
+const MAX_REST_MS = 5000; // the longest break after slow answers
+const BUSY_MS = 2000;     // the first break after an agent has said that it is busy
+const MAX_BUSY_MS = 8000;
 const KEPT_EVENTS = 50;   // also how many past ones a new page asks for
 
 // answers has what was answered to each path: value, tag, at, error.
@@ -35,6 +38,7 @@ async function send(path, options, limit) {
   const error = new Error((body && (body.detail?.replace(/: unavailable$/, ".") || body.title)) || `${response.status} ${response.statusText}`);
   error.status = response.status;
   error.problem = body;
+  error.busy = response.headers.has("Retry-After");
   throw error;
 }
 
@@ -78,10 +82,27 @@ export function refresh() {
   wake();
 }
 
-// follow reads the wanted paths again and again: what an event touches at once, and
-// everything every so often.
-export async function follow(wanted, every, changed) {
+/**
+ * @param {number} took how long the latest round of reads took, in ms
+ * @param {number} refusals how many rounds in a row the agent was too busy for
+ * @returns {number} the break that the agent gets before the next round, in ms
+ */
+function restAfter(took, refusals) {
+  if (refusals === 0) return Math.min(took, MAX_REST_MS);
+  const spread = 0.5 + Math.random() / 2; // Pages that were refused together must not return together.
+  return Math.min(BUSY_MS * 2 ** (refusals - 1), MAX_BUSY_MS) * spread;
+}
+
+/**
+ * Reads the wanted paths in rounds, which never overlap: what an event touches soon, and everything every so often.
+ * Only refresh cuts short the break after a round.
+ * @param {() => string[]} wanted
+ * @param {() => {every: number, rest: number}} pace the period of reading everything, and the shortest break, in ms
+ * @param {() => void} changed is called after each round
+ */
+export async function follow(wanted, pace, changed) {
   let whole = 0; // when everything was read last
+  let refusals = 0;
   for (;;) {
     const only = touched;
     const began = Date.now();
@@ -91,11 +112,12 @@ export async function follow(wanted, every, changed) {
     await Promise.all(wanted().filter((path) => !answers.has(path)).map(read));
     if (!only) whole = began;
     changed();
-    const took = Date.now() - began;
-    if (touched && touched.size === 0) await pause(whole + every() - Date.now());
-    if (!touched || touched.size === 0 || Date.now() - whole >= every()) touched = null;
-    // A large cluster's lists take time: they are not asked for without a break.
-    else await sleep(Math.max(GATHER_MS, took));
+    refusals = wanted().some((path) => failure(path)?.busy) ? refusals + 1 : 0;
+    const rested = Date.now() + Math.max(pace().rest, restAfter(Date.now() - began, refusals));
+    const due = () => (touched.size > 0 ? rested : Math.max(rested, whole + pace().every));
+    while (touched && Date.now() < due()) await pause(due() - Date.now());
+    if (touched?.size > 0) await sleep(GATHER_MS);
+    if (touched?.size === 0 || Date.now() - whole >= pace().every) touched = null;
   }
 }
 
@@ -104,7 +126,7 @@ function take(event) {
     refresh();
     return;
   }
-  if (touched) {
+  if (touched && !document.hidden) { // A tab reads everything when it is shown again.
     touched.add("/v1/status").add("/v1/roll").add("/v1/rebalance");
     for (const part of ["host", "vm", "incident"]) if (event[part]) touched.add(`/v1/${part}s`);
     if (!event.host && !event.vm && !event.incident) touched.add("/v1/");

@@ -48,16 +48,17 @@ function here() {
 }
 
 function wanted() {
-  if (!me()) return [STATUS];
+  if (!me() || document.hidden) return [STATUS]; // A hidden tab shows only its title.
   const { name, thing, query } = here();
   return [...new Set([STATUS, ...demoNeeds(), ...VIEWS[name].needs(thing, query)])];
 }
 
-function every() {
-  if (document.hidden) return HIDDEN_MS;
+/** @returns {{every: number, rest: number}} the period of polling, and the shortest break between two rounds, in ms */
+function pace() {
   const s = value(STATUS);
-  const period = isDemo || !s || !s.healthy ? TROUBLE_MS : live.state === "live" ? CALM_MS : ALONE_MS;
-  return Math.max(period, Math.min(CALM_MS, (s?.vms || 0) * MS_PER_VM));
+  const rest = Math.min(CALM_MS, (s?.vms || 0) * MS_PER_VM);
+  if (document.hidden) return { every: HIDDEN_MS, rest };
+  return { every: isDemo || !s || !s.healthy ? TROUBLE_MS : live.state === "live" ? CALM_MS : ALONE_MS, rest };
 }
 
 // ---- showing ----
@@ -196,7 +197,7 @@ async function begin() {
   }
   setInterval(renderContact, 1000); // While the agent hangs, nothing else draws the page.
   listen(renderContact);
-  follow(wanted, every, render);
+  follow(wanted, pace, render);
 }
 
 begin();

@@ -48,6 +48,7 @@ func (au *Audit) askMaster(ctx context.Context, c *api.Call, timeout time.Durati
 	if !ok || master == au.d.Host || c.From != "" {
 		return nil, haven.ErrNotMaster
 	}
+	defer api.Pause(ctx)()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err = au.d.Client.Get(ctx, master, c.URI(), &answer); err != nil {
@@ -58,6 +59,7 @@ func (au *Audit) askMaster(ctx context.Context, c *api.Call, timeout time.Durati
 
 // lastKnown returns the newest ledger that this host has, or an error if it has none.
 func (au *Audit) lastKnown(ctx context.Context) (*ledger.Store, error) {
+	defer api.Pause(ctx)() // The ledger may have to be read from the disk.
 	known, err := au.d.Consensus.LastKnown(ctx)
 	if err == nil && known.Generation() == 0 {
 		return nil, au.noLedgerError()

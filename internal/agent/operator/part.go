@@ -26,6 +26,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/sys/coalesce"
 )
 
 // Deps is what this package needs from the host and from other parts of the agent.
@@ -73,6 +74,8 @@ type Audit struct {
 type Commands struct {
 	d     *Deps
 	audit *Audit
+
+	tokenLookups coalesce.Group[api.TokenHash, client.Token]
 }
 
 // API is the route table of the operator API.
@@ -96,6 +99,7 @@ type Parts struct {
 func New(d Deps) *Parts {
 	audit := &Audit{d: &d}
 	commands := &Commands{d: &d, audit: audit}
+	commands.tokenLookups.Spacing = tokenLookupSpacing
 	routes := &API{d: &d, audit: audit, commands: commands, Sessions: api.NewSessions(commands)}
 	routes.Sessions.Revoked = d.Credentials.CheckRevoked
 	return &Parts{Audit: audit, Commands: commands, API: routes}

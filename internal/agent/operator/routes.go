@@ -60,6 +60,12 @@ func listRoute(key string, r api.Route, only ...api.Param) api.Route {
 	return r
 }
 
+// instant marks a route as one that never waits behind other reads.
+func instant(r api.Route) api.Route {
+	r.Instant = true
+	return r
+}
+
 var hostFilter = api.Param{Name: "host", Description: "Only entries of this host.", Example: "kvm-01"}
 
 func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
@@ -69,7 +75,9 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 	}
 	timeout := peer.OperatorTimeout
 	if fresh {
+		resume := api.Pause(ctx)
 		ap.d.Planner.Refresh(ctx)
+		resume()
 		timeout += predict.RefreshTimeout
 	}
 	answer, err := ap.audit.readFromMasterWithin(timeout, func(bool) (any, error) { return ap.d.Views.Status(), nil })(ctx, c)
@@ -100,7 +108,10 @@ func (ap *API) viewRoutes() []api.Route {
 	plan := viewRoute("/v1/plan", "Returns where the VMs of some hosts would restart if those hosts failed now, and how long it would take.",
 		client.FailurePlan{},
 		func(ctx context.Context, c *api.Call) (any, error) {
-			return ap.audit.readFromMasterWithin(predict.RefreshTimeout, func(bool) (any, error) { return ap.d.Planner.Plan(ctx, c.Query("fail"), c.Query("cause")) })(ctx, c)
+			return ap.audit.readFromMasterWithin(predict.RefreshTimeout, func(bool) (any, error) {
+				defer api.Pause(ctx)()
+				return ap.d.Planner.Plan(ctx, c.Query("fail"), c.Query("cause"))
+			})(ctx, c)
 		})
 	plan.Query = []api.Param{{
 		Name: "fail", Description: "The hosts that fail together, separated by commas.", Example: "kvm-01,kvm-02", Required: true,
@@ -126,10 +137,10 @@ func (ap *API) viewRoutes() []api.Route {
 		viewRoute("/v1/capacity", "Returns whether all VMs would fit on the remaining hosts after a failure.", client.Capacity{},
 			ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Planner.ViewCapacity() })),
 		plan,
-		viewRoute("/healthz", "Liveness check: answers 200 while the agent runs.", client.Health{},
-			func(context.Context, *api.Call) (any, error) { return client.Health{Status: "ok"}, nil }),
-		viewRoute("/readyz", "Readiness check: answers 200 if the agent is in a cluster with a master, otherwise 503.", client.Ready{},
-			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Ready() }),
+		instant(viewRoute("/healthz", "Liveness check: answers 200 while the agent runs.", client.Health{},
+			func(context.Context, *api.Call) (any, error) { return client.Health{Status: "ok"}, nil })),
+		instant(viewRoute("/readyz", "Readiness check: answers 200 if the agent is in a cluster with a master, otherwise 503.", client.Ready{},
+			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Ready() })),
 	}
 }
 
@@ -138,6 +149,7 @@ func (ap *API) incidentRoutes() []api.Route {
 		"Returns part of an incident's recording, from the master or, without one, from this agent.", client.RecordingPiece{},
 		func(ctx context.Context, c *api.Call) (any, error) {
 			return ap.audit.readFromMaster(func(bool) (any, error) {
+				defer api.Pause(ctx)()
 				return ap.d.Detector.ReadRecording(ctx, haven.IncidentID(c.Path("id")), c.Query("offset"))
 			})(ctx, c)
 		})
@@ -286,6 +298,7 @@ func (ap *API) keyRoutes() []api.Route {
 			Pattern: "GET " + client.PathKeys, Access: api.AccessViewer,
 			Summary: "Lists the fingerprints of each host's gossip keys, and the next step of a rotation.", Answer: client.Keys{},
 			Serve: func(ctx context.Context, _ *api.Call) (any, error) {
+				defer api.Pause(ctx)()
 				hosts := ap.d.Keyring.KeysOfAllHosts(ctx)
 				return client.Keys{Hosts: hosts, Next: keyring.NextStep(hosts)}, nil
 			},

@@ -70,6 +70,10 @@ func newToken() (secret, hash string) {
 	return secret, hex.EncodeToString(sum[:])
 }
 
+// tokenLookupSpacing is how long requests with one token gather for a common lookup at the master. It is short,
+// because the parallel requests of a single dashboard wait for it too.
+const tokenLookupSpacing = 25 * time.Millisecond
+
 // Token looks up a token by its hash. The ledger copy of a former voter is stale and may still hold
 // a revoked token, so the local copy is used only while this agent follows the master's log, or
 // when no master is reachable.
@@ -80,9 +84,12 @@ func (cm *Commands) Token(ctx context.Context, hash api.TokenHash) (api.Token, e
 	if cm.d.Consensus.IsMaster() || (known && follows) || !led || master == cm.d.Host {
 		return cm.localTokenResult(t, known)
 	}
-	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
-	defer cancel()
-	answer, err := cm.d.Peers.LookUpToken.Call(ctx, master, peer.TokenLookup{Hash: hex.EncodeToString(hash[:])})
+	answer, err := cm.tokenLookups.Do(ctx, hash, func(ctx context.Context, begin func() int) (client.Token, error) {
+		begin()
+		ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
+		defer cancel()
+		return cm.d.Peers.LookUpToken.Call(ctx, master, peer.TokenLookup{Hash: hex.EncodeToString(hash[:])})
+	})
 	switch {
 	case err == nil:
 		return api.Token{Name: answer.Name, Role: pki.Role(answer.Role)}, nil

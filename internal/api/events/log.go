@@ -55,7 +55,19 @@ func (id ID) compare(o ID) int {
 // record is an event with its parsed ID.
 type record struct {
 	id    ID
-	event client.Event
+	event *sharedEvent
+}
+
+// sharedEvent is an event that is encoded once, however many streams send it.
+type sharedEvent struct {
+	client.Event
+	once    sync.Once
+	encoded []byte
+}
+
+func (e *sharedEvent) encode() []byte {
+	e.once.Do(func() { e.encoded = encode(nil, e.Event) })
+	return e.encoded
 }
 
 // Log buffers the latest events. Slow readers never block it.
@@ -90,10 +102,10 @@ func (l *Log) Add(generation, index uint64, at time.Time, events []ledger.Event)
 		if e.At.IsZero() {
 			e.At = at
 		}
-		l.kept = append(l.kept, record{id, client.Event{
+		l.kept = append(l.kept, record{id, &sharedEvent{Event: client.Event{
 			ID: id.String(), At: e.At, Kind: e.Kind, Host: e.Host, VM: e.VM, Incident: e.Incident, Text: e.Text,
 			Message: e.Text, VMName: e.VMName,
-		}})
+		}}})
 	}
 	if old := len(l.kept) - MinRetained; old > MinRetained/4 { // Trim in batches, not on every call.
 		l.since = l.kept[old-1].id
@@ -142,7 +154,7 @@ const batch = 256
 type page struct {
 	// gap is set if the reader has missed events. It is the position after which the page resumes.
 	gap    *ID
-	events []client.Event
+	events []*sharedEvent
 	at     ID // the reader's position after this page
 	// hasMore is set if more events are already available. Otherwise, more is closed when some arrive.
 	hasMore bool

@@ -283,3 +283,14 @@ func TestStreamsAreBounded(t *testing.T) {
 		}
 	})
 }
+
+func TestFurtherStreamsEncodeNoEventAgain(t *testing.T) {
+	l := NewLog()
+	add(l, 1, batch)
+	allocations := testing.AllocsPerRun(3, func() { // It runs once before it counts.
+		(&reader{log: l, from: From{Latest: batch}}).read().encode(nil)
+	})
+	if allocations > batch/4 {
+		t.Errorf("%.0f allocations for %d events", allocations, batch)
+	}
+}

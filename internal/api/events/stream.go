@@ -99,7 +99,7 @@ func (p page) encode(piece []byte) []byte {
 		piece = encode(piece, client.Event{ID: p.gap.String(), At: time.Now(), Kind: client.EventGap, Text: "events were missed: read everything again", Message: "Some events were missed"})
 	}
 	for _, e := range p.events {
-		piece = encode(piece, e)
+		piece = append(piece, e.encode()...)
 	}
 	return piece
 }

@@ -36,6 +36,11 @@ func (w withToken) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func tokenClient(t *testing.T, c *minicluster.Cluster, secret string) *client.Client {
 	t.Helper()
+	return client.New(tokenTransport(t, c, secret))
+}
+
+func tokenTransport(t *testing.T, c *minicluster.Cluster, secret string) http.RoundTripper {
+	t.Helper()
 	visitor, err := pki.NewAnonymous(c.CA().Pair().Cert)
 	if err != nil {
 		t.Fatal(err)
@@ -44,7 +49,7 @@ func tokenClient(t *testing.T, c *minicluster.Cluster, secret string) *client.Cl
 		return netip.AddrPortFrom(c.Host(id).Addr, minicluster.APIPort).String(), true
 	})
 	t.Cleanup(tr.CloseIdleConnections)
-	return client.New(withToken{tr, secret})
+	return withToken{tr, secret}
 }
 
 // TestTokensAndAudit: a token is good at every agent and ends at every agent, its secret

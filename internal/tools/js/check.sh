@@ -1,5 +1,5 @@
 #!/bin/sh
-# Lints and type-checks the scripts in web/static, except those in exempt.txt.
+# Lints and type-checks the scripts in web/static, except those in exempt.txt, and tests the pace of polling.
 # Usage: make jslint
 set -eu
 tools=internal/tools/js
@@ -22,4 +22,6 @@ if [ "$status" -gt 2 ]; then
 	echo "tsc failed with status $status" >&2
 	failed=1
 fi
+
+node --test web/polling_test.mjs || failed=1
 exit "$failed"

@@ -22,6 +22,7 @@ func (st *Store) Routes() []api.Route {
 	return []api.Route{
 		{
 			Pattern: "GET " + client.PathConfig, Access: api.AccessViewer, Serve: st.serveShow, Answer: client.Settings{}, Errors: []int{http.StatusNotFound},
+			PerRole: true,
 			Summary: "The cluster's settings, where each value comes from, and the version that each host runs. Secrets are only named.",
 			Query:   []api.Param{{Name: "host", Description: "List the values that apply to this host, with what it inherits.", Example: "kvm-01"}},
 		},
@@ -32,6 +33,7 @@ func (st *Store) Routes() []api.Route {
 		},
 		{
 			Pattern: "GET " + client.PathConfigHistory, Access: api.AccessViewer, Answer: []client.SettingsRevision{}, Key: "id",
+			PerRole: true,
 			Summary: "The latest versions of the settings, newest first.",
 			Serve:   st.serveHistory,
 		},

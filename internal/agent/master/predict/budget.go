@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/sys/sleep"
+	"github.com/haven-ha/haven/internal/sys/timeshare"
 )
 
 // Predictions may compute for budgetBurst without a pause. After that, they are limited to 1/budgetShare
@@ -18,25 +19,21 @@ const (
 const budgetWait = 3 * time.Second
 
 // budget limits the time that the master spends on predictions, so that clients who request them in a loop
-// cannot occupy a CPU core. It is a token bucket whose tokens are computing time.
+// cannot occupy a CPU core.
 type budget struct {
-	fullAt time.Time // when the bucket will be full again
+	time timeshare.Budget
+}
+
+func newBudget() budget {
+	return budget{timeshare.Budget{Burst: budgetBurst, OneIn: budgetShare}}
 }
 
 // wait blocks until there is budget, and then returns true. It returns false if ctx ends, or at once if
 // the wait would be longer than budgetWait.
 func (b *budget) wait(ctx context.Context) bool {
-	at := b.fullAt.Add(-budgetBurst * budgetShare)
-	if time.Until(at) > budgetWait {
-		return false
-	}
-	return sleep.For(ctx, time.Until(at))
+	wait := b.time.Wait()
+	return wait <= budgetWait && sleep.For(ctx, wait)
 }
 
 // charge accounts for work that began at the given time and has just ended.
-func (b *budget) charge(begun time.Time) {
-	if b.fullAt.Before(begun) {
-		b.fullAt = begun
-	}
-	b.fullAt = b.fullAt.Add(budgetShare * time.Since(begun))
-}
+func (b *budget) charge(begun time.Time) { b.time.Charge(time.Since(begun)) }

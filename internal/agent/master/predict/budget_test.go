@@ -10,7 +10,7 @@ import (
 func TestBudgetLimitsAViewerWhoNeverPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const cost = 3 * time.Second
-		var b budget
+		b := newBudget()
 		var busy time.Duration
 		ask := func() {
 			ctx, cancel := context.WithTimeout(t.Context(), DrillTimeout)

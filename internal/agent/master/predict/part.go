@@ -94,7 +94,7 @@ type Planner struct {
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Planner {
 	return &Planner{
-		d: &d, standbys: standbys{answers: map[haven.HostID]standby{}},
+		d: &d, standbys: standbys{answers: map[haven.HostID]standby{}}, budget: newBudget(),
 		planning: make(chan struct{}, 1), drilling: make(chan struct{}, 1), refreshing: make(chan struct{}, 1),
 	}
 }

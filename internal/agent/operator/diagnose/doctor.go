@@ -27,6 +27,7 @@ const (
 // ServeDoctor examines the cluster for an operator. Only one examination runs at a time, because it
 // puts load on every host.
 func (dr *Doctor) ServeDoctor(ctx context.Context, c *api.Call) (any, error) {
+	defer api.Pause(ctx)()
 	ctx, cancel := context.WithTimeout(ctx, examineAllTimeout)
 	defer cancel()
 	var named []haven.HostID

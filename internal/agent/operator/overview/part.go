@@ -65,7 +65,10 @@ func (o *Overview) Routes() []api.Route {
 			Pattern: "GET " + client.PathMemory, Access: api.AccessViewer, Answer: client.Memory{},
 			Summary: "Returns the memory in use, the reserve for a failure, and the size of the largest VM that still fits.",
 			Serve: func(ctx context.Context, c *api.Call) (any, error) {
-				return o.d.Audit.AtMaster(func(bool) (any, error) { return o.d.Planner.Memory(ctx) })(ctx, c)
+				return o.d.Audit.AtMaster(func(bool) (any, error) {
+					defer api.Pause(ctx)()
+					return o.d.Planner.Memory(ctx)
+				})(ctx, c)
 			},
 		},
 		{

@@ -26,6 +26,7 @@ func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
 		return nil, api.Refused("%s is a witness: it runs no VMs", host)
 	}
 	if master, ok := o.d.Consensus.Master(); ok && master != o.d.Host && c.From == "" {
+		defer api.Pause(ctx)()
 		var answer json.RawMessage
 		err := o.d.Client.Get(ctx, master, c.URI(), &answer)
 		return answer, client.ExplainOlderAgent(err, "the master "+string(master))
@@ -33,7 +34,9 @@ func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
 	if err := o.checkInService(host); err != nil {
 		return nil, err
 	}
+	resume := api.Pause(ctx)
 	f, err := o.d.Planner.PredictFailure(ctx, []haven.HostID{host}, false)
+	resume()
 	if err != nil {
 		return nil, err
 	}

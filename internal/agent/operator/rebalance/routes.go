@@ -49,7 +49,9 @@ func (b *Balancer) runAndProposal(ctx context.Context) (*ledger.Rebalance, *prop
 
 func (b *Balancer) serveView(ctx context.Context, c *api.Call) (any, error) {
 	return b.d.Audit.AtMasterWithin(proposalTimeout, func(bool) (any, error) {
+		resume := api.Pause(ctx)
 		run, p, err := b.runAndProposal(ctx)
+		resume()
 		if err != nil {
 			return nil, err
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -24,7 +25,9 @@ func (vw *Views) CheckMigration(ctx context.Context, all []client.VM, name strin
 		return
 	}
 	v := &all[i]
+	resume := api.Pause(ctx)
 	vw.d.Master.CheckMigrations(ctx, 0, master.WithIDs(v.VM))
+	resume()
 	in, reports := vw.d.Master.CurrentInput(m)
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		vw.d.Master.FillLedgerViews(s, &in, reports)
