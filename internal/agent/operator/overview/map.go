@@ -48,7 +48,7 @@ func (o *Overview) clusterMap(known *ledger.Store) client.Map {
 func (o *Overview) mapFacts(known *ledger.Store) mapFacts {
 	vw := o.d.Views.WithLedger(known)
 	f := mapFacts{
-		hosts: vw.Hosts(), vms: vw.VMs(), stores: []string{}, access: map[haven.HostID][]client.MapPath{},
+		hosts: vw.BareHosts(), vms: vw.VMs(), stores: []string{}, access: map[haven.HostID][]client.MapPath{},
 		off: map[haven.HostID]bool{}, previousHost: map[haven.VMID]haven.HostID{}, stopped: map[placedVM]bool{},
 	}
 	for _, s := range o.stores() {

@@ -31,6 +31,16 @@ func (vw *Views) Hosts() []client.Host {
 	return out
 }
 
+// BareHosts is like Hosts without the summaries and rendered texts, which take a look at every VM.
+func (vw *Views) BareHosts() (out []client.Host) {
+	vw.withBuilder(func(r *viewBuilder) {
+		for _, id := range r.hostIDs() {
+			out = append(out, r.host(id))
+		}
+	})
+	return out
+}
+
 // hostIDs returns the configured hosts, sorted by name.
 func (r *viewBuilder) hostIDs() []haven.HostID {
 	return slices.SortedFunc(slices.Values(r.vw.d.Hosts.All()), func(a, b haven.HostID) int { return natural.Compare(string(a), string(b)) })
