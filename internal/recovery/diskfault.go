@@ -28,7 +28,7 @@ type FailingVM struct {
 func FailingVMs(s *ledger.State, in *Input) (all []FailingVM) {
 	for host, view := range in.Hosts {
 		if view.Connected {
-			all = append(all, failingOn(s, host, &view)...)
+			all = append(all, failingOn(s, host, &view, view.DiskFaults)...)
 		}
 	}
 	slices.SortFunc(all, func(a, b FailingVM) int {
@@ -37,9 +37,9 @@ func FailingVMs(s *ledger.State, in *Input) (all []FailingVM) {
 	return all
 }
 
-// failingOn groups a host's faults by VM. It leaves out stale copies, whose requests are meant to fail.
-func failingOn(s *ledger.State, host haven.HostID, view *HostView) (all []FailingVM) {
-	for _, fault := range view.DiskFaults {
+// failingOn groups faults of a host by VM. It leaves out stale copies, whose requests are meant to fail.
+func failingOn(s *ledger.State, host haven.HostID, view *HostView, faults []haven.DiskFault) (all []FailingVM) {
+	for _, fault := range faults {
 		vm := s.VMs[fault.VM]
 		staleCopy := vm != nil && (vm.Owner != host || vm.Phase != ledger.PhaseOwned)
 		if staleCopy || view.CurrentInventory().Has(fault.VM) == haven.No {

@@ -38,7 +38,7 @@ func (da *diskAlerter) step(s *ledger.State) {
 		if !view.Connected {
 			continue
 		}
-		failing := failingOn(s, host, &view)
+		failing := failingOn(s, host, &view, view.DiskFaults)
 		alert := da.open[host]
 		switch {
 		case alert == nil && len(failing) == 0:

@@ -79,13 +79,14 @@ func storageProblem(s *ledger.State, id haven.VMID, host haven.HostID, view *Hos
 			return fault.Problem
 		}
 	}
-	if !slices.ContainsFunc(view.DiskFaults, func(f haven.DiskFault) bool { return f.VM == id }) {
-		return ""
-	}
-	for _, failing := range failingOn(s, host, view) {
-		if failing.VM == id {
-			return failing.Problem
+	var faults []haven.DiskFault
+	for _, f := range view.DiskFaults {
+		if f.VM == id {
+			faults = append(faults, f)
 		}
+	}
+	if failing := failingOn(s, host, view, faults); len(failing) > 0 {
+		return failing[0].Problem
 	}
 	return ""
 }

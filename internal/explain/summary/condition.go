@@ -78,7 +78,10 @@ func (f Facts) describeVMsOnHost(host haven.HostID, names []string, t verdictTex
 	var order [][2]string
 	groups := map[[2]string][]string{}
 	for _, name := range names {
-		one, many := t.vmPredicates(f.conditionOf(host, name))
+		one, many := t.singular, t.plural
+		if t.hostRuns { // Only then do the conditions matter, and finding one means finding those of all VMs.
+			one, many = t.vmPredicates(f.conditionOf(host, name))
+		}
 		words := [2]string{one, many}
 		if groups[words] == nil {
 			order = append(order, words)
