@@ -5,6 +5,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -81,6 +83,9 @@ type Route struct {
 	// Key names the string field that identifies the entries of a list response. Every list has one, which
 	// enables pagination.
 	Key string
+	// PagesItself is set for a list whose Serve builds only the requested page, with Call.Page, and returns it as a
+	// client.Page. A request for such a list is forwarded with its pagination parameters.
+	PagesItself bool
 	// Errors lists the error statuses specific to this route, such as 404 and 409.
 	Errors []int
 }
@@ -130,16 +135,25 @@ func (c *Call) Pattern() string { return c.req.Pattern }
 // Query returns a parameter of the query.
 func (c *Call) Query(name string) string { return c.req.URL.Query().Get(name) }
 
+// Flag returns a parameter of the query that is true or false. The default is false.
+func (c *Call) Flag(name string) (bool, error) {
+	value, err := strconv.ParseBool(cmp.Or(c.Query(name), "false"))
+	if err != nil {
+		return false, BadRequest(fmt.Errorf("%s is %q; use true or false", name, c.Query(name)))
+	}
+	return value, nil
+}
+
 // LastEvent returns the ID of the last event that a reconnecting client received.
 func (c *Call) LastEvent() string { return c.req.Header.Get("Last-Event-ID") }
 
 // URI returns the request's URI for forwarding to another agent. It omits the pagination parameters,
-// which this agent applies itself.
+// if this agent applies them to the whole list.
 func (c *Call) URI() string {
-	query := c.req.URL.Query()
-	if !c.paged || (!query.Has(limitParam.Name) && !query.Has(afterParam.Name)) {
+	if !c.paged || !c.WantsPage() {
 		return c.req.URL.RequestURI()
 	}
+	query := c.req.URL.Query()
 	query.Del(limitParam.Name)
 	query.Del(afterParam.Name)
 	return (&url.URL{Path: c.req.URL.Path, RawQuery: query.Encode()}).RequestURI()
@@ -259,7 +273,7 @@ func (s *server) guard(h http.Handler) http.Handler {
 
 func (s *server) route(route Route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := &Call{req: r, responseHeader: w.Header(), At: time.Now(), paged: route.paged()}
+		c := &Call{req: r, responseHeader: w.Header(), At: time.Now(), paged: route.paged() && !route.PagesItself}
 		if err := s.authorise(route.Access, r, c); err != nil {
 			s.writeError(w, r, err)
 			return

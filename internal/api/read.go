@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/haven-ha/haven/internal/client"
 )
 
 // The parameters of every list that is paged.
@@ -32,44 +34,78 @@ func (r Route) hasETag() bool {
 // page returns the requested page of a list and sets the Link header to the next one. Without
 // pagination parameters, it returns the answer unchanged.
 func (r Route) page(answer any, c *Call) (any, error) {
-	query := c.req.URL.Query()
-	if !r.paged() || (!query.Has(limitParam.Name) && !query.Has(afterParam.Name)) {
-		return answer, nil
+	page, isPage := answer.(client.Page)
+	if !isPage {
+		if !r.paged() || !c.WantsPage() {
+			return answer, nil
+		}
+		all, keys, err := r.entries(answer)
+		if err != nil {
+			return nil, err
+		}
+		span, err := c.Page(keys)
+		if err != nil {
+			return nil, err
+		}
+		page = client.Page{Entries: all[span.From:span.To], Link: span.Link}
 	}
+	if page.Link != "" {
+		c.responseHeader.Set("Link", page.Link)
+	}
+	return page.Entries, nil
+}
+
+// WantsPage reports whether the request has a pagination parameter.
+func (c *Call) WantsPage() bool {
+	query := c.req.URL.Query()
+	return query.Has(limitParam.Name) || query.Has(afterParam.Name)
+}
+
+// Span is the place of a page in its list.
+type Span struct {
+	From, To int
+	// Link is the header that points to the next page, if there is one.
+	Link string
+}
+
+// Page returns where the requested page is in a list whose entries have these keys.
+func (c *Call) Page(keys []string) (Span, error) {
+	query := c.req.URL.Query()
 	limit := maxPage
 	if text := query.Get(limitParam.Name); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > maxPage {
-			return nil, problem(http.StatusBadRequest, "bad request", fmt.Sprintf("limit must be from 1 to %d, not %.30q", maxPage, text))
+			return Span{}, BadRequest(fmt.Errorf("limit must be from 1 to %d, not %.30q", maxPage, text))
 		}
 		limit = n
 	}
-	all, keys, err := r.entries(answer)
-	if err != nil {
-		return nil, err
-	}
+	var span Span
 	if after := query.Get(afterParam.Name); after != "" {
 		at := slices.Index(keys, after)
 		if at < 0 {
-			return nil, problem(http.StatusBadRequest, "bad request", fmt.Sprintf("after: %.100q is not in the list; start again from the first page", after))
+			return Span{}, BadRequest(fmt.Errorf("after: %.100q is not in the list; start again from the first page", after))
 		}
-		for at < len(keys) && keys[at] == after {
-			at++
-		}
-		all, keys = all[at:], keys[at:]
+		span.From = endOfRun(keys, at)
 	}
-	if len(all) <= limit {
-		return all, nil
+	span.To = len(keys)
+	if span.From+limit < len(keys) {
+		span.To = endOfRun(keys, span.From+limit-1) // Entries with the same key stay on one page.
 	}
-	for limit < len(all) && keys[limit] == keys[limit-1] {
-		limit++ // Entries with the same key stay on one page.
-	}
-	if limit < len(all) {
-		query.Set(afterParam.Name, keys[limit-1])
+	if span.To < len(keys) {
+		query.Set(afterParam.Name, keys[span.To-1])
 		next := url.URL{Path: c.req.URL.Path, RawQuery: query.Encode()}
-		c.responseHeader.Set("Link", "<"+next.String()+`>; rel="next"`)
+		span.Link = "<" + next.String() + `>; rel="next"`
 	}
-	return all[:limit], nil
+	return span, nil
+}
+
+// endOfRun returns the index of the first key after keys[at] that differs from it, or the length of keys.
+func endOfRun(keys []string, at int) int {
+	end := at + 1
+	for end < len(keys) && keys[end] == keys[at] {
+		end++
+	}
+	return end
 }
 
 // entries returns the JSON entries of a list and their keys. The list may be raw JSON that was relayed

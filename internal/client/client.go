@@ -79,6 +79,13 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
+// Page is a part of a list, or all of it. To read one, pass a *Page whose Entries is the pointer to decode into.
+type Page struct {
+	Entries any
+	// Link is the header that points to the next page, if there is one.
+	Link string
+}
+
 // Do sends a request and decodes an answer of at most limit bytes. In and out may be nil.
 func (c *Client) Do(ctx context.Context, host haven.HostID, method, path string, in, out any, limit int64) error {
 	return c.callFor(ctx, host, method, path, ForwardedCaller{}, in, out, limit)
@@ -145,6 +152,9 @@ func (c *Client) callFor(ctx context.Context, host haven.HostID, method, path st
 	}
 	if out == nil {
 		return nil
+	}
+	if page, isPage := out.(*Page); isPage {
+		page.Link, out = resp.Header.Get("Link"), page.Entries
 	}
 	if err := json.Unmarshal(data, out); err != nil {
 		return fmt.Errorf("decode answer of %s at %s: %w", path, host, err)

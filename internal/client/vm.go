@@ -56,3 +56,10 @@ type VMDefinition struct {
 	Stale    bool `json:"stale,omitempty"`
 	Outdated bool `json:"outdated,omitempty"`
 }
+
+// VMName is an entry of the list of VMs in its brief form.
+type VMName struct {
+	VM    haven.VMID   `json:"vm"`
+	Name  string       `json:"name"`
+	Owner haven.HostID `json:"owner"`
+}

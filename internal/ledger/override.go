@@ -190,6 +190,23 @@ func (s *State) policyOverrides(id haven.VMID) haven.Policy {
 	return haven.Policy{}
 }
 
+// DeclaredGroups returns the groups of [State.PolicyOf], without their defaults. It allocates nothing, and so suits
+// a scan of all VMs. The caller must not modify the result.
+func (s *State) DeclaredGroups(vm *VM) []haven.Group {
+	if w := s.Overrides[vm.ID]; w != nil && w.Policy.Groups != nil {
+		return w.Policy.Groups
+	}
+	return vm.Facts.Policy.Groups
+}
+
+// DeclaredStartAfter is like DeclaredGroups, for the field start_after.
+func (s *State) DeclaredStartAfter(vm *VM) []haven.StartAfter {
+	if w := s.Overrides[vm.ID]; w != nil && w.Policy.StartAfter != nil {
+		return w.Policy.StartAfter
+	}
+	return vm.Facts.Policy.StartAfter
+}
+
 // ExplainPolicy returns [State.PolicyOf] together with the source of each field (P9).
 func (s *State) ExplainPolicy(vm *VM) haven.EffectivePolicy {
 	from := haven.MergePolicies(vm.Facts.Policy, s.policyOverrides(vm.ID)).From

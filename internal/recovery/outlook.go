@@ -25,10 +25,33 @@ type PlanningInput struct {
 
 // NewPlanningInput returns the PlanningInput for the cluster's current state.
 func NewPlanningInput(s *ledger.State, in Input, cfg Config) PlanningInput {
+	return planningInputOf(s, in, cfg, s.VMIDs())
+}
+
+// NewPlanningInputFor returns a PlanningInput with which Unplaced plans the failure of only these hosts. Of the other
+// hosts' VMs it has only the members of placement groups, which restrict a plan but are not placed.
+func NewPlanningInputFor(s *ledger.State, in Input, cfg Config, hosts map[haven.HostID]bool) PlanningInput {
+	var ids []haven.VMID
+	for id, vm := range s.VMs {
+		if hosts[vm.Owner] || len(s.DeclaredGroups(vm)) > 0 {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	o := planningInputOf(s, in, cfg, ids)
+	for i := range o.VMs {
+		if !hosts[o.VMs[i].Last] {
+			o.VMs[i].Priority = haven.PriorityOff
+		}
+	}
+	return o
+}
+
+func planningInputOf(s *ledger.State, in Input, cfg Config, ids []haven.VMID) PlanningInput {
 	o := PlanningInput{Hosts: Candidates(s, in, cfg), Limits: cfg.Limits, StartsTotal: cfg.StartsTotal}
-	o.VMs = make([]vmrestart.PlanVM, 0, len(s.VMs))
+	o.VMs = make([]vmrestart.PlanVM, 0, len(ids))
 	lacking := hostsLacking(in)
-	for _, id := range s.VMIDs() {
+	for _, id := range ids {
 		vm := s.VMs[id]
 		switch {
 		case vm.Desired != ledger.DesiredRunning || vm.Unprotected || leftItsOwner(&in, vm):

@@ -48,7 +48,7 @@ func newPlanVM(vm *ledger.VM, policy haven.Policy, cfg Config, obstacles []haven
 
 // groupsOf returns a VM's placement groups. Most VMs have none, so it avoids merging their policies.
 func groupsOf(s *ledger.State, vm *ledger.VM) []vmrestart.PlanGroup {
-	if len(vm.Facts.Policy.Groups) == 0 && s.Overrides[vm.ID] == nil {
+	if len(s.DeclaredGroups(vm)) == 0 {
 		return nil
 	}
 	return planGroups(s.PolicyOf(vm).Groups)

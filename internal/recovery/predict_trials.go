@@ -34,7 +34,7 @@ func needsGuest(ready haven.Readiness) bool {
 func guestDependencies(s *ledger.State) []vmrestart.Dependency {
 	waits := map[haven.VMID][]haven.StartAfter{}
 	for id, vm := range s.VMs {
-		mayWait := len(vm.Facts.Policy.StartAfter) > 0 || s.Overrides[id] != nil // Most VMs need no merged policy.
+		mayWait := len(s.DeclaredStartAfter(vm)) > 0 // Most VMs need no merged policy.
 		if mayWait && vm.Desired == ledger.DesiredRunning && !vm.Unprotected && !StaysOffAfterFailure(s, vm) {
 			if after := s.PolicyOf(vm).StartAfter; len(after) > 0 {
 				waits[id] = after

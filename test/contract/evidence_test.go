@@ -78,8 +78,8 @@ var rawFields = []struct {
 			// These only choose what to display, or the reason for a wait or a refusal.
 			"agent/master/lifecycle.go", "agent/master/predict/health.go", "agent/operator/enrolment.go",
 			"agent/operator/overview/map.go", "agent/operator/views/condition.go", "agent/operator/views/reading.go",
-			"agent/operator/views/vms.go", "recovery/intervention_vm.go", "recovery/inventory.go",
-			"recovery/migration_plan.go",
+			"agent/operator/views/vmlist.go", "agent/operator/views/vms.go", "recovery/intervention_vm.go",
+			"recovery/inventory.go", "recovery/migration_plan.go",
 		},
 	},
 }

@@ -2,6 +2,8 @@ package master
 
 import (
 	"context"
+	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -57,7 +59,45 @@ func (sv *Surveyor) Round(ctx context.Context, m *Term, urgent []haven.HostID) {
 	sv.assess(m)
 }
 
+// Recheck is a round for one VM whose policy has changed. The assessments of other VMs do not depend on that.
+func (sv *Surveyor) Recheck(ctx context.Context, m *Term, id haven.VMID) {
+	in := m.LastInput()
+	var due []hostcheck.Question
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		due = m.survey.DueFor(time.Now(), s, id, func(host haven.HostID) bool { return in.Hosts[host].Connected })
+	})
+	peer.AskAll(due, surveyAtOnce, func(_ int, q hostcheck.Question) { sv.askHost(ctx, m, q) })
+	if !sv.assessOne(m, id) {
+		sv.assess(m)
+	}
+}
+
+// assessOne replaces one VM's assessment. It returns false if the term has none yet of any VM.
+func (sv *Surveyor) assessOne(m *Term, id haven.VMID) bool {
+	m.assessing.Lock()
+	defer m.assessing.Unlock()
+	all := m.Assessed()
+	if all == nil {
+		return false
+	}
+	var next hostcheck.Assessment
+	var found bool
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { next, found = m.survey.AssessOne(s, id, m.LastInput().Hosts) })
+	if reflect.DeepEqual(next, all[id]) {
+		return true
+	}
+	all = maps.Clone(all)
+	delete(all, id)
+	if found {
+		all[id] = next
+	}
+	m.assessments.Store(&all)
+	return true
+}
+
 func (sv *Surveyor) assess(m *Term) {
+	m.assessing.Lock()
+	defer m.assessing.Unlock()
 	var all Assessments
 	sv.d.Ledger.View(func(s *ledger.State, at ledger.Position) { all = m.survey.Assess(s, at, m.LastInput().Hosts) })
 	m.assessments.Store(&all)

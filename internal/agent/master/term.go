@@ -3,6 +3,7 @@ package master
 import (
 	"context"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,6 +33,8 @@ type Term struct {
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
 	survey      hostcheck.Survey
 	assessments atomic.Pointer[Assessments]
+	// assessing is held from the computation of assessments until they are stored, so that older ones never win.
+	assessing sync.Mutex
 	// migrationChecks say where running VMs can migrate.
 	migrationChecks migrationChecks
 	// lockTests say which locks dead hosts have left on their VMs' images.

@@ -44,17 +44,23 @@ func (au *Audit) readFromMasterWithin(timeout time.Duration, serve func(stale bo
 
 // askMaster forwards a read request to the master.
 func (au *Audit) askMaster(ctx context.Context, c *api.Call, timeout time.Duration) (answer json.RawMessage, err error) {
+	err = au.askMasterInto(ctx, c, timeout, &answer)
+	return answer, err
+}
+
+// askMasterInto is like askMaster, and decodes the answer into out.
+func (au *Audit) askMasterInto(ctx context.Context, c *api.Call, timeout time.Duration, out any) (err error) {
 	master, ok := au.d.Consensus.Master()
 	if !ok || master == au.d.Host || c.From != "" {
-		return nil, haven.ErrNotMaster
+		return haven.ErrNotMaster
 	}
 	defer api.Pause(ctx)()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err = au.d.Client.Get(ctx, master, c.URI(), &answer); err != nil {
+	if err = au.d.Client.Get(ctx, master, c.URI(), out); err != nil {
 		au.d.Log.Debug("cannot forward a request to the master", "master", master, "error", err)
 	}
-	return answer, err
+	return err
 }
 
 // lastKnown returns the newest ledger that this host has, or an error if it has none.

@@ -39,7 +39,11 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if override.Protect == ledger.ProtectNo && vm.Reason == client.ReasonDefinitionLost {
 		commands = append(commands, cm.dropRecord(vm.VM)...)
 	}
-	if err := cm.audit.commitAudited(ctx, commands...); err != nil {
+	commit := cm.audit.commitUnhurried
+	if override.Protect != "" || awaitsDecision(&vm) {
+		commit = cm.audit.commitAudited
+	}
+	if err := commit(ctx, commands...); err != nil {
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
@@ -47,8 +51,13 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if override.Protect == ledger.ProtectNo {
 		cm.awaitUnprotected(ctx, vm.VM)
 	}
-	cm.d.Planner.Replan(ctx)
+	cm.d.Planner.PolicyChanged(ctx, vm.VM)
 	return cm.d.Views.VM(string(vm.VM))
+}
+
+// awaitsDecision reports whether a VM waits for a start or a migration, which a change of its policy may allow.
+func awaitsDecision(vm *client.VM) bool {
+	return vm.Phase == string(ledger.PhaseFreed) || vm.Hold.Reason != "" || vm.ToMove
 }
 
 // dropRecord returns the command that gives up a recorded VM which no host has, and so nobody can undefine.

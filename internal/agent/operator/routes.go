@@ -1,13 +1,11 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/keyring"
@@ -69,9 +67,17 @@ func instant(r api.Route) api.Route {
 var hostFilter = api.Param{Name: "host", Description: "Only entries of this host.", Example: "kvm-01"}
 
 func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
-	fresh, err := strconv.ParseBool(cmp.Or(c.Query("fresh"), "false"))
+	fresh, err := c.Flag("fresh")
 	if err != nil {
-		return nil, api.BadRequest(fmt.Errorf("fresh is %q; use true or false", c.Query("fresh")))
+		return nil, err
+	}
+	brief, err := c.Flag("brief")
+	if err != nil {
+		return nil, err
+	}
+	status := ap.d.Views.Status
+	if brief {
+		status = ap.d.Views.BriefStatus
 	}
 	timeout := peer.OperatorTimeout
 	if fresh {
@@ -80,12 +86,12 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 		resume()
 		timeout += predict.RefreshTimeout
 	}
-	answer, err := ap.audit.readFromMasterWithin(timeout, func(bool) (any, error) { return ap.d.Views.Status(), nil })(ctx, c)
+	answer, err := ap.audit.readFromMasterWithin(timeout, func(bool) (any, error) { return status(), nil })(ctx, c)
 	// After a restart, a member has no ledger until there is a master. Its own status is still useful, because
 	// it names the voters that are missing.
 	member := ap.d.Ledger.Generation() > 0 || ap.d.Consensus.NewestGeneration() > 0 || len(ap.d.Consensus.KnownVoters()) > 1
 	if err != nil && member {
-		return ap.d.Views.Status(), nil
+		return status(), nil
 	}
 	if err != nil {
 		return nil, ap.audit.noLedgerErrorAdvising("Start havend on the other hosts, or ask one of them for the status")
@@ -99,7 +105,7 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 		return nil, fmt.Errorf("read the master's status: %w", err)
 	}
 	if st.Stale && member { // The host that answered is no longer the master, so its view is no better than this agent's.
-		return ap.d.Views.Status(), nil
+		return status(), nil
 	}
 	return ap.d.Views.WithLocalState(st), nil
 }
@@ -119,7 +125,10 @@ func (ap *API) viewRoutes() []api.Route {
 		Name: "cause", Description: "How they fail: hung (the default), power-lost, or mains-lost, which includes the BMC.", Example: "mains-lost",
 	}}
 	status := viewRoute("/v1/status", "Returns the cluster's health, its failover readiness and everything that is blocked.", client.Status{}, ap.serveStatus)
-	status.Query = []api.Param{{Name: "fresh", Description: "With true, fence devices and hosts are checked first, which can take 9 s.", Example: "true"}}
+	status.Query = []api.Param{
+		{Name: "fresh", Description: "With true, fence devices and hosts are checked first, which can take 9 s.", Example: "true"},
+		{Name: "brief", Description: "With true, it says only who the master is, whether that answered, and whether recovery is armed.", Example: "true"},
+	}
 	return []api.Route{
 		viewRoute("/v1/members", "Lists the gossip members, as this agent sees them.", client.Members{},
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Members(), nil }),
@@ -127,13 +136,14 @@ func (ap *API) viewRoutes() []api.Route {
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Raft(), nil }),
 		status,
 		listRoute("host", viewRoute("/v1/hosts", "Lists all configured hosts, with their verdicts and evidence.", []client.Host{},
-			ap.readViews(func(_ *api.Call, vw *views.Views) (any, error) { return vw.Hosts(), nil }))),
+			ap.readViews(func(c *api.Call, vw *views.Views) (any, error) {
+				return vw.SelectHosts(haven.HostID(c.Query("host"))), nil
+			})), hostFilter),
 		objectViewRoute("/v1/hosts/{host}", "Returns one configured host.", client.Host{},
 			ap.readViews(func(c *api.Call, vw *views.Views) (any, error) { return vw.Host(haven.HostID(c.Path("host"))) })),
 		listRoute("at", objectViewRoute("/v1/hosts/{host}/decisions", "Lists recent changes of a host's verdict, newest first.", []client.Decision{},
 			ap.readViews(func(c *api.Call, vw *views.Views) (any, error) { return vw.Decisions(haven.HostID(c.Path("host"))) }))),
-		listRoute("vm", viewRoute("/v1/vms", "Lists all VMs, protected or not.", []client.VM{}, ap.serveVMs), hostFilter,
-			api.Param{Name: "check", Description: "The name or UUID of a running VM whose migration_targets are wanted, which can take 6 s.", Example: "web-1"}),
+		ap.vmListRoute(),
 		viewRoute("/v1/capacity", "Returns whether all VMs would fit on the remaining hosts after a failure.", client.Capacity{},
 			ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Planner.ViewCapacity() })),
 		plan,

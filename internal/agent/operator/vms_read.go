@@ -2,8 +2,10 @@ package operator
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -21,8 +23,9 @@ func (ap *API) readVMs(ctx context.Context, c *api.Call, timeout time.Duration, 
 	if ap.d.Consensus.IsMaster() {
 		return read(ap.d.Views)
 	}
-	forwarded, err := ap.audit.askMaster(ctx, c, timeout)
-	if e, answered := errors.AsType[*client.Error](err); err == nil || (answered && slices.Contains(mayBeRefused, e.Status)) {
+	forwarded := client.Page{Entries: new(json.RawMessage)}
+	err := ap.audit.askMasterInto(ctx, c, timeout, &forwarded)
+	if err == nil || isFinalAnswer(err) {
 		return forwarded, err
 	}
 	known, err := ap.audit.lastKnown(ctx)
@@ -36,18 +39,51 @@ func (ap *API) readVMs(ctx context.Context, c *api.Call, timeout time.Duration, 
 	return answer, err
 }
 
+// isFinalAnswer reports whether the master has refused a question about VMs, so that no other agent may answer it.
+func isFinalAnswer(err error) bool {
+	e, answered := errors.AsType[*client.Error](err)
+	return answered && (e.Status == http.StatusBadRequest || slices.Contains(mayBeRefused, e.Status))
+}
+
+// vmListRoute returns the route that lists VMs.
+func (ap *API) vmListRoute() api.Route {
+	r := listRoute("vm", viewRoute("/v1/vms", "Lists all VMs, protected or not.", []client.VM{}, ap.serveVMs), hostFilter,
+		api.Param{Name: "name", Description: "Only VMs with this name or UUID.", Example: "web-1"},
+		api.Param{Name: "check", Description: "The name or UUID of a running VM whose migration_targets are wanted, which can take 6 s.", Example: "web-1"},
+		api.Param{Name: "brief", Description: "With true, each entry has only the fields vm, name and owner.", Example: "true"})
+	r.PagesItself = true
+	return r
+}
+
 // serveVMs lists the VMs, and checks where one of them could migrate if the request names it.
 func (ap *API) serveVMs(ctx context.Context, c *api.Call) (any, error) {
+	brief, err := c.Flag("brief")
+	if err != nil {
+		return nil, err
+	}
 	check, timeout := c.Query("check"), peer.OperatorTimeout
 	if check != "" {
 		timeout += master.MigrationCheckTimeout
 	}
 	return ap.readVMs(ctx, c, timeout, func(vw *views.Views) (any, error) {
-		all := ap.d.Planner.WithReadiness(views.VMsOf(vw.VMs(), haven.HostID(c.Query("host"))))
-		if check != "" {
-			vw.CheckMigration(ctx, all, check)
+		var span api.Span
+		var err error
+		filter := views.VMFilter{Host: haven.HostID(c.Query("host")), Name: c.Query("name")}
+		if c.WantsPage() {
+			filter.Page = func(keys []string) (from, to int) {
+				span, err = c.Page(keys)
+				return span.From, span.To
+			}
 		}
-		return all, nil
+		if brief {
+			names := vw.VMNames(filter)
+			return client.Page{Entries: names, Link: span.Link}, err
+		}
+		vms := ap.d.Planner.WithReadiness(vw.SelectVMs(filter))
+		if check != "" {
+			vw.CheckMigration(ctx, vms, check)
+		}
+		return client.Page{Entries: vms, Link: span.Link}, err
 	})
 }
 

@@ -12,25 +12,48 @@ import (
 func DescribeVMs(f Facts, vms []client.VM) {
 	shared := slices.CompactFunc(clusterFindings(f), func(a, b finding) bool { return a.cause == b.cause && a.level == b.level })
 	hosts := map[haven.HostID]*Host{}
+	stranded, overdue := vmsByName{}, vmsByName{}
 	for i := range f.Hosts {
-		hosts[f.Hosts[i].ID] = &f.Hosts[i]
+		h := &f.Hosts[i]
+		hosts[h.ID] = h
+		stranded.add(h.ID, h.Stranded)
+		overdue.add(h.ID, h.Health.Overdue)
 	}
 	for i := range vms {
 		v := &vms[i]
 		switch h := hosts[v.Owner]; {
-		case v.Failover == "" || v.Failover == client.FailoverOff:
+		case !HasReadiness(v):
 		case h == nil || !h.InService || v.Phase == "freed":
 			v.Readiness = &client.VMReadiness{Text: "not known while it is down"}
 		default:
-			v.Readiness = vmReadiness(shared, *h, v, f.PlugAccepted || f.Upgrading)
+			own, key := *h, nameOnHost{v.Name, v.Owner}
+			own.Stranded, own.Health.Overdue = stranded[key], overdue[key]
+			v.Readiness = vmReadiness(shared, own, v, f.PlugAccepted || f.Upgrading)
 		}
 	}
 }
 
+// HasReadiness reports whether DescribeVMs says anything about a VM. For that it needs the prediction of no other
+// host than the VM's own.
+func HasReadiness(v *client.VM) bool { return v.Failover != "" && v.Failover != client.FailoverOff }
+
+type nameOnHost struct {
+	name string
+	host haven.HostID
+}
+
+// vmsByName indexes the VMs of a list that each host has.
+type vmsByName map[nameOnHost][]VM
+
+func (index vmsByName) add(host haven.HostID, vms []VM) {
+	for _, vm := range vms {
+		key := nameOnHost{vm.Name, host}
+		index[key] = append(index[key], vm)
+	}
+}
+
+// vmReadiness returns a VM's readiness. The lists of h have no other VMs.
 func vmReadiness(shared []finding, h Host, v *client.VM, plugOnlyWarns bool) *client.VMReadiness {
-	other := func(vm VM) bool { return vm.Name != v.Name }
-	h.Stranded = slices.DeleteFunc(slices.Clone(h.Stranded), other)
-	h.Health.Overdue = slices.DeleteFunc(slices.Clone(h.Health.Overdue), other)
 	own := hostFindings(h)
 	switch {
 	case v.Failover == client.FailoverUnchecked:

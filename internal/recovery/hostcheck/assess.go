@@ -68,10 +68,7 @@ type hostView struct {
 
 // Assess returns an Assessment for each protected VM that is to run. The caller must not modify them.
 func (sv *Survey) Assess(s *ledger.State, at ledger.Position, hosts map[haven.HostID]recovery.HostView) map[haven.VMID]Assessment {
-	views := make(map[haven.HostID]hostView, len(hosts))
-	for id := range hosts {
-		views[id] = hostView{hosts[id].Connected, hosts[id].Capabilities}
-	}
+	views := viewsOf(hosts)
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
 	if last := sv.assessed; last.reusable && last.at == at && reflect.DeepEqual(last.views, views) {
@@ -81,11 +78,32 @@ func (sv *Survey) Assess(s *ledger.State, at ledger.Position, hosts map[haven.Ho
 	all := make(map[haven.VMID]Assessment, len(s.VMs))
 	sv.assessed = assessed{reusable: true, at: at, views: views, vms: all}
 	for _, vm := range s.VMs {
-		if vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
+		if isAssessed(vm) {
 			all[vm.ID] = sv.assess(s, vm, targets.of(vm), views)
 		}
 	}
 	return all
+}
+
+// AssessOne returns the entry that Assess would have for one VM, if any.
+func (sv *Survey) AssessOne(s *ledger.State, id haven.VMID, hosts map[haven.HostID]recovery.HostView) (_ Assessment, found bool) {
+	vm := s.VMs[id]
+	if vm == nil || !isAssessed(vm) {
+		return Assessment{}, false
+	}
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	return sv.assess(s, vm, newTargets(s).of(vm), viewsOf(hosts)), true
+}
+
+func isAssessed(vm *ledger.VM) bool { return vm.Desired == ledger.DesiredRunning && !vm.Unprotected }
+
+func viewsOf(hosts map[haven.HostID]recovery.HostView) map[haven.HostID]hostView {
+	views := make(map[haven.HostID]hostView, len(hosts))
+	for id := range hosts {
+		views[id] = hostView{hosts[id].Connected, hosts[id].Capabilities}
+	}
+	return views
 }
 
 func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID, views map[haven.HostID]hostView) Assessment {

@@ -2,6 +2,7 @@ package hostcheck
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -194,5 +195,27 @@ func TestLargeClustersAreSampled(t *testing.T) {
 	}
 	if total > maxResults || total < minHosts*len(s.VMs) {
 		t.Errorf("%d needs are due", total)
+	}
+}
+
+func TestChangedPolicyAsksOnlyAboutItsVM(t *testing.T) {
+	s, vm := cluster(haven.VMNeeds{Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/web.img"}}}, "a", "b", "c")
+	s.Overrides = map[haven.VMID]*ledger.Override{vm.ID: {Policy: haven.Policy{AllowedHosts: []haven.HostID{"a", "b"}}}}
+	var sv Survey
+	now := time.Unix(1000, 0)
+	answer(&sv, now, s, map[haven.HostID]haven.Tri{"b": haven.Yes})
+
+	other := *vm
+	other.ID, other.Facts.Needs.Host = "2", []haven.Need{{Kind: haven.NeedDisk, Name: "/other.img"}}
+	s.VMs[other.ID] = &other
+	s.Overrides[vm.ID] = &ledger.Override{Policy: haven.Policy{AllowedHosts: []haven.HostID{"a", "c"}}}
+	due := sv.DueFor(now, s, vm.ID, allHosts)
+	if len(due) != 1 || due[0].Host != "c" || !slices.Equal(due[0].Needs, vm.Facts.Needs.Host) {
+		t.Fatalf("asked %+v, want only the new host about the VM's disk", due)
+	}
+	sv.Record(now, due[0], []haven.NeedCheck{{Met: haven.No, Problem: "it is missing"}})
+	got, _ := sv.AssessOne(s, vm.ID, nil)
+	if want := sv.Assess(s, position(s), nil)[vm.ID]; got.State != client.FailoverBlocked || !reflect.DeepEqual(got, want) {
+		t.Errorf("assessed as %+v, want it blocked, as in %+v", got, want)
 	}
 }

@@ -116,38 +116,67 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reacha
 		if vm.RequirementsEpoch == 0 {
 			sv.unlisted[vm.ID] = cmp.Or(unlisted[vm.ID], now)
 		}
-		needs, patience := needsOf(vm), urgencyOf(vm, urgent)
-		for _, host := range targets.toAsk(vm) {
-			results := sv.hosts[host].results
-			for _, need := range needs {
-				r := results[need]
-				if r.round == sv.round {
-					continue
-				}
-				r.round = sv.round
-				expires := r.at.Add(lifetime(r.check, patience))
-				if expires.Before(sv.nextDue) {
-					sv.nextDue = expires
-				}
-				if len(due[host]) < maxDue && !now.Before(expires) {
-					due[host] = append(due[host], need)
-					if len(urgent) == 0 { // An urgent round may end before it has asked every host.
-						r.awaitedSince = cmp.Or(r.awaitedSince, now)
-					}
-				}
-				results[need] = r
-			}
-		}
+		sv.addDue(due, vm, targets.toAsk(vm), urgent)
 	}
-	var all []Question
-	for _, host := range targets.all {
-		a := sv.hosts[host]
+	for _, a := range sv.hosts {
 		maps.DeleteFunc(a.results, func(_ haven.Need, r result) bool { return r.round != sv.round })
-		if len(due[host]) > 0 && reachable(host) {
-			all = append(all, Question{Host: host, Boot: a.boot, Needs: due[host]})
-		}
 	}
 	sv.publish(targets.all...)
+	return sv.questions(due, targets.all, reachable)
+}
+
+// DueFor is like Due for one VM, whose policy may now allow other hosts. It forgets nothing.
+func (sv *Survey) DueFor(now time.Time, s *ledger.State, id haven.VMID, reachable func(haven.HostID) bool) []Question {
+	vm := s.VMs[id]
+	if vm == nil || vm.Desired != ledger.DesiredRunning {
+		return nil
+	}
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	sv.now = now
+	sv.round++
+	sv.assessed = assessed{}
+	targets := newTargets(s)
+	sv.syncHosts(s, targets.all)
+	due := map[haven.HostID][]haven.Need{}
+	sv.addDue(due, vm, targets.toAsk(vm), nil)
+	return sv.questions(due, targets.all, reachable)
+}
+
+// addDue adds to due the needs of a VM about which these hosts must be asked now. It skips those that this round has
+// seen already. The caller holds mu.
+func (sv *Survey) addDue(due map[haven.HostID][]haven.Need, vm *ledger.VM, hosts, urgent []haven.HostID) {
+	needs, patience := needsOf(vm), urgencyOf(vm, urgent)
+	for _, host := range hosts {
+		results := sv.hosts[host].results
+		for _, need := range needs {
+			r := results[need]
+			if r.round == sv.round {
+				continue
+			}
+			r.round = sv.round
+			expires := r.at.Add(lifetime(r.check, patience))
+			if expires.Before(sv.nextDue) {
+				sv.nextDue = expires
+			}
+			if len(due[host]) < maxDue && !sv.now.Before(expires) {
+				due[host] = append(due[host], need)
+				if len(urgent) == 0 { // An urgent round may end before it has asked every host.
+					r.awaitedSince = cmp.Or(r.awaitedSince, sv.now)
+				}
+			}
+			results[need] = r
+		}
+	}
+}
+
+// questions returns a question for each of the hosts that is reachable and has needs in due. The caller holds mu.
+func (sv *Survey) questions(due map[haven.HostID][]haven.Need, hosts []haven.HostID, reachable func(haven.HostID) bool) (all []Question) {
+	for _, host := range hosts {
+		if len(due[host]) > 0 && reachable(host) {
+			all = append(all, Question{Host: host, Boot: sv.hosts[host].boot, Needs: due[host]})
+		}
+	}
 	return all
 }
 

@@ -18,7 +18,7 @@ const maxGroups = 4
 // guest is not to be moved, the record's Result and Detail already say so.
 func Plan(cfg *config.Platform, g vmrestart.Guest, proof haven.ProofKind) ledger.ManagedGuest {
 	r := ledger.ManagedGuest{
-		ID: g.ID, VM: g.VM, Name: cmp.Or(clip(g.Name), g.ID), Domain: clip(g.Domain), State: g.State, Kind: g.Kind,
+		ID: g.ID, VM: g.VM, Name: NameOf(&g), Domain: clip(g.Domain), State: g.State, Kind: g.Kind,
 		Stopped: g.Stopped, System: g.System, HA: g.HA != nil && *g.HA, ImageDisk: g.ImageDisk,
 		Groups: slices.Clone(g.Groups[:min(len(g.Groups), maxGroups)]), Priority: cfg.Priority,
 	}
@@ -88,3 +88,6 @@ func asListed(g *ledger.ManagedGuest) *vmrestart.Guest {
 	}
 	return listed
 }
+
+// NameOf returns the name under which Haven shows a guest.
+func NameOf(g *vmrestart.Guest) string { return cmp.Or(clip(g.Name), g.ID) }

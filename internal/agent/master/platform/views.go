@@ -16,51 +16,68 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// DescribeVMs completes the entries of vms that belong to the cloud manager. Each gets its name in the
-// manager, and either whether it would be recovered or, if its host is dead, how its recovery went.
-func (p *Manager) DescribeVMs(s *ledger.State, vms []client.VM) []client.VM {
-	cfg := p.d.Config.Current()
-	if cfg.Platform.Type == "" {
-		return vms
-	}
-	listed := map[haven.VMID]ledger.ManagedGuest{}
-	if survey := p.current(); survey != nil {
-		for _, l := range survey.hosts {
-			for _, g := range l.guests {
-				listed[g.VM] = takeover.Plan(&cfg.Platform, g, "")
-			}
-		}
-	}
-	for i := range vms {
-		if v := &vms[i]; v.Manager == cfg.Platform.Type && cfg.PlatformName(v.Owner) != "" {
-			describe(v, listed)
-		}
-	}
-	for _, id := range s.HostIDs() {
-		if h := s.Hosts[id]; h.Takeover() != nil && h.Takeover().Boot == h.Boot && h.HasProof() {
-			vms = withTakeover(s, h, vms)
-		}
-	}
-	return vms
+// Listing is what the cloud manager has said about its guests, for one list of VMs.
+type Listing struct {
+	cfg    *config.Config
+	listed map[haven.VMID]*vmrestart.Guest
 }
 
-func describe(v *client.VM, listed map[haven.VMID]ledger.ManagedGuest) {
-	g, known := listed[v.VM]
-	if !known {
+// Listing returns the guests of the latest survey.
+func (p *Manager) Listing() Listing {
+	l := Listing{cfg: p.d.Config.Current()}
+	survey := p.current()
+	if l.cfg.Platform.Type == "" || survey == nil {
+		return l
+	}
+	l.listed = map[haven.VMID]*vmrestart.Guest{}
+	for _, host := range survey.hosts {
+		for i := range host.guests {
+			l.listed[host.guests[i].VM] = &host.guests[i]
+		}
+	}
+	return l
+}
+
+// manages reports whether a VM of a manager, on a host, belongs to the configured cloud manager.
+func (l Listing) manages(manager haven.Manager, host haven.HostID) bool {
+	return manager != "" && manager == l.cfg.Platform.Type && l.cfg.PlatformName(host) != ""
+}
+
+// Names returns the Name and Domain that Describe gives the view of a host's VM.
+func (l Listing) Names(host haven.HostID, info *haven.VMInfo) (name, domain string) {
+	if g := l.listed[info.ID]; g != nil && l.manages(info.Manager, host) {
+		return takeover.NameOf(g), info.Name
+	}
+	return info.Name, ""
+}
+
+// Describe completes the view of a reported VM, if that belongs to the cloud manager. It adds the VM's name in the
+// manager, and whether it would be recovered.
+func (l Listing) Describe(v *client.VM) {
+	if !l.manages(v.Manager, v.Owner) {
+		return
+	}
+	listed := l.listed[v.VM]
+	if listed == nil {
 		v.Why = v.Manager.Title() + " has not listed it"
 		return
 	}
-	v.Name, v.Domain, v.Priority = g.Name, v.Name, g.Priority
-	if v.Why = g.Detail; g.Result == ledger.GuestPending {
+	g := takeover.Plan(&l.cfg.Platform, *listed, "")
+	v.Name, v.Domain = g.Name, v.Name
+	v.Priority, v.Why = g.Priority, g.Detail
+	if g.Result == ledger.GuestPending {
 		v.RecoveredBy = v.Manager
 	}
 }
 
-// withTakeover replaces the guests that dead host h last reported with the state of their recovery through
-// the cloud manager. Guests that were recovered or deleted are left out.
-func withTakeover(s *ledger.State, h *ledger.Host, vms []client.VM) []client.VM {
+// TakenOver returns the guests of a dead host with the state of their recovery, and the cloud manager that recovers
+// them. They replace all guests of that manager in the host's last report. Guests that were recovered or deleted are
+// left out. For any other host, the manager is empty.
+func (l Listing) TakenOver(s *ledger.State, h *ledger.Host) (vms []client.VM, manager haven.Manager) {
 	t := h.Takeover()
-	vms = slices.DeleteFunc(vms, func(v client.VM) bool { return v.Owner == h.ID && v.Manager == t.Manager })
+	if l.cfg.Platform.Type == "" || t == nil || t.Boot != h.Boot || !h.HasProof() {
+		return nil, ""
+	}
 	for _, g := range t.Guests {
 		if g.Result == ledger.GuestRecovered || g.Result == ledger.GuestDeleted {
 			continue
@@ -74,7 +91,7 @@ func withTakeover(s *ledger.State, h *ledger.Host, vms []client.VM) []client.VM 
 		}
 		vms = append(vms, v)
 	}
-	return vms
+	return vms, t.Manager
 }
 
 func phaseOf(g *ledger.ManagedGuest) string {

@@ -130,6 +130,7 @@ func (pl *Planner) ViewCapacity() (any, error) {
 	if m == nil {
 		return nil, fmt.Errorf("only the master can check the capacity: %w", haven.ErrUnavailable)
 	}
+	pl.currentPlacements(m) // After a change of policy, this brings the capacity up to date.
 	v := client.Capacity{Failures: pl.d.Config.Current().Restart.HostFailures, Sentence: "Capacity has not been checked yet."}
 	if found := pl.CapacityCache.Latest(m); found != nil {
 		v = found.View

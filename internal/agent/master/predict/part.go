@@ -81,9 +81,12 @@ type Planner struct {
 
 	CapacityCache CapacityCache
 	memory        memoryCache
-	placements    atomic.Pointer[placements]
 	standbys      standbys
 	leaseGaps     leaseGaps
+
+	placements    atomic.Pointer[placements]
+	policyChanges atomic.Uint64 // counts the calls of PolicyChanged
+	replanning    sync.Mutex    // held while currentPlacements computes
 
 	// Each of these is a semaphore of size one, held while an expensive request of its kind is served.
 	planning, drilling, refreshing chan struct{}

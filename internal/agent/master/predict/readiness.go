@@ -2,8 +2,6 @@ package predict
 
 import (
 	"context"
-	"maps"
-	"reflect"
 	"slices"
 	"time"
 
@@ -19,15 +17,6 @@ import (
 
 // readinessInterval is the shortest pause between two rounds of planning for each host's failure.
 const readinessInterval = 2 * time.Second
-
-// placements holds the planned outcome of each host's failure. It is immutable.
-type placements struct {
-	term      *master.Term
-	stranded  map[haven.HostID][]failover.VM
-	unchecked map[haven.HostID]int
-	locks     map[haven.HostID]hostLocks
-	offline   map[haven.HostID][]string
-}
 
 // RunReadiness is the master's task that refreshes the expensive readiness facts, and sends
 // notifications when readiness changes.
@@ -76,41 +65,6 @@ func (pl *Planner) bootingHosts(now time.Time) (hosts []haven.HostID) {
 	return hosts
 }
 
-// planEachFailure plans for the failure of each host. It returns the time spent computing, without
-// the wait for other hosts.
-func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Duration {
-	begun := time.Now()
-	o, assessed, ok := pl.planningInput(m)
-	if !ok {
-		return 0
-	}
-	p := &placements{term: m, unchecked: map[haven.HostID]int{}}
-	for i, vm := range o.VMs {
-		if assessed[vm.ID].State == client.FailoverUnchecked {
-			p.unchecked[vm.Last]++
-			o.VMs[i].Priority = haven.PriorityOff // The VM is not placed, but its placement groups still restrict other VMs.
-		}
-	}
-	last := pl.placementsOf(m)
-	if last == nil {
-		last = &placements{}
-	}
-	unplaced := o.Unplaced()
-	p.offline = o.RestartedOffline(unplaced)
-	worked := time.Since(begun)
-	p.locks = pl.refreshLocks(ctx, o, last.locks)
-	p.stranded = failover.Stranded(o, unplaced, func(id haven.HostID) []client.LockWait { return p.locks[id].Waits })
-	markFailingStorage(p.stranded, assessed, m.LastInput())
-	changed := !reflect.DeepEqual(last.stranded, p.stranded) || !maps.Equal(last.unchecked, p.unchecked)
-	if changed && pl.CapacityCache.Latest(m) != nil && len(o.Hosts) <= maxFullRefreshHosts {
-		pl.checkCapacity(m) // The status shows capacity beside readiness, and the two should agree.
-	}
-	if ctx.Err() == nil { // Otherwise hosts had no time to report their locks.
-		pl.placements.Store(p)
-	}
-	return worked
-}
-
 // Readiness returns the cluster's readiness. The status, metrics and notifications all use it.
 func (pl *Planner) Readiness() client.Readiness {
 	m := pl.readyTerm()
@@ -120,7 +74,25 @@ func (pl *Planner) Readiness() client.Readiness {
 	return failover.Assess(pl.readinessFacts(m))
 }
 
+// readinessFacts returns all that the cluster's readiness depends on.
 func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
+	p, in := pl.currentPlacements(m), m.LastInput()
+	f := pl.failureFacts(m, p, func(haven.HostID) bool { return true })
+	policy := &recovery.Config{NetworkLost: pl.d.Config.Current().Response.NetworkLost.Action}
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		f.LowStorages = recovery.LowStorages(s, in)
+		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, policy), Separable: recovery.SeparableNeighbours(s, in, policy)}
+		f.Networks.Marked = recovery.MarkedHosts(s)
+	})
+	if p != nil {
+		f.Networks.Offline = p.offline
+	}
+	return f
+}
+
+// failureFacts returns the facts that decide what would follow the failure of a host for which mayFail is true. The
+// other hosts have only the facts that can affect any failure. p is nil before the first plan.
+func (pl *Planner) failureFacts(m *master.Term, p *placements, mayFail func(haven.HostID) bool) failover.Facts {
 	cfg, in := pl.d.Config.Current(), m.LastInput()
 	f := failover.Facts{
 		Now: time.Now(), Master: pl.d.Host, Stores: len(cfg.Heartbeat.Stores), FenceWithoutStore: cfg.FenceWithoutStore,
@@ -128,9 +100,13 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 	}
 	f.PlugAccepted = cfg.Fencing.PulledPlug == config.PlugOperator
 	f.HungShutdownUndecided = cfg.HungShutdownUndecided()
-	pl.predict(m, func(s *ledger.State, p *recovery.Predictor) {
+	pl.predict(m, func(s *ledger.State, predictor *recovery.Predictor) {
+		f.Hosts = make([]failover.Host, 0, len(pl.d.Hosts.All()))
 		for _, id := range pl.d.Hosts.All() {
-			h := failover.Predicted(p, id)
+			h := failover.Host{ID: id, InService: predictor.InService(id)}
+			if mayFail(id) {
+				h = failover.Predicted(predictor, id)
+			}
 			h.Down = !in.Hosts[id].Connected
 			h.Witness, h.LibvirtDormant = cfg.Hosts[id].Role == haven.RoleWitness, pl.dormantInventory(m, id) != nil
 			if known := s.Hosts[id]; known != nil {
@@ -140,18 +116,10 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 			f.Hosts = append(f.Hosts, h)
 		}
 		f.ShutDown, f.SettingsInFiles = s.Shutdown.Active(), s.Settings == nil
-		f.LowStorages = recovery.LowStorages(s, in)
 		f.Upgrading = s.Level < ledger.PulledPlugLevel
-		policy := &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action}
-		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, policy), Separable: recovery.SeparableNeighbours(s, in, policy)}
-		f.Networks.Marked = recovery.MarkedHosts(s)
 		f.Unconfigured = slices.DeleteFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
 	})
-	p := pl.placementsOf(m)
 	f.Planned, f.Platform = p != nil, pl.d.Platform.Problems()
-	if p != nil {
-		f.Networks.Offline = p.offline
-	}
 	for i := range f.Hosts {
 		h := &f.Hosts[i]
 		pl.addReportedFacts(h, f.Now)
@@ -203,11 +171,4 @@ func (pl *Planner) CephOn(host haven.HostID) cephhost.Answer {
 		return cephhost.Answer{}
 	}
 	return rep.Ceph.After(time.Since(rep.At))
-}
-
-func (pl *Planner) placementsOf(m *master.Term) *placements {
-	if p := pl.placements.Load(); p != nil && p.term == m {
-		return p
-	}
-	return nil
 }

@@ -1,29 +1,23 @@
 package predict
 
 import (
-	"context"
-
-	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/recovery/failover"
 )
 
-// WithReadiness adds to the views of VMs whether each would be restarted if its host failed now.
+// WithReadiness adds to the views of VMs whether each would be restarted if its host failed now. It predicts the
+// failure of no other hosts than theirs.
 func (pl *Planner) WithReadiness(vms []client.VM) []client.VM {
-	if m := pl.readyTerm(); m != nil {
-		failover.DescribeVMs(pl.readinessFacts(m), vms)
+	owners := map[haven.HostID]bool{}
+	for i := range vms {
+		if failover.HasReadiness(&vms[i]) {
+			owners[vms[i].Owner] = true
+		}
+	}
+	if m := pl.readyTerm(); m != nil && len(owners) > 0 {
+		isOwner := func(id haven.HostID) bool { return owners[id] }
+		failover.DescribeVMs(pl.failureFacts(m, pl.placementsFor(m, owners), isOwner), vms)
 	}
 	return vms
-}
-
-// Replan brings the VMs' readiness up to date with a policy that has just been committed.
-func (pl *Planner) Replan(ctx context.Context) {
-	m := pl.readyTerm()
-	if m == nil {
-		return
-	}
-	ask, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
-	defer cancel()
-	pl.d.Survey.Round(ask, m, nil) // The policy may allow hosts that were not checked for the VM.
-	pl.planEachFailure(ctx, m)
 }

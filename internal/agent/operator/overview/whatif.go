@@ -40,8 +40,8 @@ func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := o.d.Views.VMs()
-	return f.WhatIf(views.VMsOf(all, host), vmNames(all), o.platformProblem(host)), nil
+	vms := o.d.Views.SelectVMs(views.VMFilter{Host: host})
+	return f.WhatIf(vms, vmNames(o.d.Views.VMNames(views.VMFilter{})), o.platformProblem(host)), nil
 }
 
 // checkInService refuses a host whose failure cannot be simulated, because it is not up.
@@ -70,7 +70,7 @@ func (o *Overview) platformProblem(host haven.HostID) string {
 	return ""
 }
 
-func vmNames(vms []client.VM) plain.Names {
+func vmNames(vms []client.VMName) plain.Names {
 	names := make(map[haven.VMID]string, len(vms))
 	for i := range vms {
 		names[vms[i].VM] = vms[i].Name

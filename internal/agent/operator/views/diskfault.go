@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -21,11 +22,18 @@ func (vw *Views) FailingVMs(s *ledger.State) []recovery.FailingVM {
 // addDiskFaults sets StorageProblem for the VMs whose disk requests fail. It does not overwrite a problem
 // from a failed storage test, because that one names the cause.
 func addDiskFaults(all []client.VM, failing []recovery.FailingVM) {
+	type place struct {
+		vm   haven.VMID
+		host haven.HostID
+	}
+	problems := make(map[place]string, len(failing))
 	for _, f := range failing {
-		for i := range all {
-			if v := &all[i]; v.VM == f.VM && v.Owner == f.Host && v.StorageProblem == "" {
-				v.StorageProblem, v.StorageFix = f.Problem, recovery.DiskFaultAdvice
-			}
+		problems[place{f.VM, f.Host}] = f.Problem
+	}
+	for i := range all {
+		v := &all[i]
+		if problem, fails := problems[place{v.VM, v.Owner}]; fails && v.StorageProblem == "" {
+			v.StorageProblem, v.StorageFix = problem, recovery.DiskFaultAdvice
 		}
 	}
 }

@@ -20,12 +20,17 @@ import (
 )
 
 // Hosts returns the views of all configured hosts, sorted by name.
-func (vw *Views) Hosts() []client.Host {
+func (vw *Views) Hosts() []client.Host { return vw.SelectHosts("") }
+
+// SelectHosts is like Hosts, but returns no other host than the given one, unless that is empty.
+func (vw *Views) SelectHosts(only haven.HostID) []client.Host {
 	out := []client.Host{}
 	vw.withBuilder(func(r *viewBuilder) {
 		newest := r.newestIncidents()
 		for _, id := range r.hostIDs() {
-			out = append(out, r.describedHost(id, newest[id]))
+			if only == "" || id == only {
+				out = append(out, r.describedHost(id, newest[id]))
+			}
 		}
 	})
 	return out
@@ -144,12 +149,11 @@ func explanation(v *client.Host, silentFor time.Duration) string {
 
 // Host returns the view of one configured host.
 func (vw *Views) Host(id haven.HostID) (any, error) {
-	if !slices.Contains(vw.d.Hosts.All(), id) {
+	found := vw.SelectHosts(id)
+	if len(found) == 0 || found[0].Host != id {
 		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
 	}
-	var v client.Host
-	vw.withBuilder(func(r *viewBuilder) { v = r.describedHost(id, r.newestIncidents()[id]) })
-	return v, nil
+	return found[0], nil
 }
 
 // addRestrictions adds the ledger's restrictions on a host to its view.

@@ -39,13 +39,25 @@ func (vw *Views) Status() client.Status {
 	return st
 }
 
-// FullStatus is like Status, but omits no summary.
-func (vw *Views) FullStatus() client.Status {
+// BriefStatus returns the fields of the status that need no look at any host or VM.
+func (vw *Views) BriefStatus() client.Status {
 	master, _ := vw.d.Consensus.Master()
 	st := client.Status{
 		Cluster: vw.d.Config.Current().Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(), Version: vw.d.Version, Armed: true,
 		Hosts: len(vw.d.Config.Current().Hosts), Stale: !vw.d.Consensus.IsMaster(), NoNotifications: !vw.d.Config.Current().Notify.HasTarget(),
 	}
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if d := s.Disarm; d != nil {
+			st.Armed, st.DisarmedBy, st.DisarmedAt, st.DisarmReason = false, d.By, d.At, d.Reason
+			st.DisarmPending = recovery.DescribePendingWork(s.DisarmPending())
+		}
+	})
+	return st
+}
+
+// FullStatus is like Status, but omits no summary.
+func (vw *Views) FullStatus() client.Status {
+	st := vw.BriefStatus()
 	j := vw.d.Detector.Latest()
 	if j != nil {
 		for _, h := range j.Output.Holds {
@@ -62,10 +74,6 @@ func (vw *Views) FullStatus() client.Status {
 	}
 	shutDown := false
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if d := s.Disarm; d != nil {
-			st.Armed, st.DisarmedBy, st.DisarmedAt, st.DisarmReason = false, d.By, d.At, d.Reason
-			st.DisarmPending = recovery.DescribePendingWork(s.DisarmPending())
-		}
 		st.Held = append(HeldViews(withoutPlanned(s, recovery.Holds(s, st.Holds)), time.Now()), vw.HeldHosts(s, j)...)
 		st.HostsUp -= healthyButRevoked(s, j)
 		st.Incidents = len(s.OpenIncidents())
@@ -82,14 +90,13 @@ func (vw *Views) FullStatus() client.Status {
 	st.Timers = vw.timers(j, time.Now())
 	st.Certificates = vw.certificateWarnings(time.Now())
 	st.Rebalance = vw.d.Rebalance()
+	st.Readiness = new(vw.d.Planner.Readiness()) // first, because it may bring the capacity up to date
 	if found := vw.d.Planner.CapacityCache.Latest(vw.d.Master.CurrentTerm()); found != nil && !shutDown {
 		st.Capacity = &client.CapacityBrief{Survives: found.View.Survives, Sentence: found.View.Sentence + vw.d.Planner.QuorumWarning()}
 	}
 	if h, ok := vw.d.SelfCheck.NoQuorumHold(); ok {
 		st.Holds = append([]haven.Hold{h}, st.Holds...)
 	}
-	ready := vw.d.Planner.Readiness()
-	st.Readiness = &ready
 	st.Local, st.OtherDashboards = vw.d.SelfCheck.ViewSelf(), vw.otherDashboards()
 	vw.withBuilder(func(r *viewBuilder) {
 		st.ActionRequired = r.facts.Actions[:min(len(r.facts.Actions), maxStatusActions)]

@@ -9,68 +9,50 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/plain/natural"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/failover"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// VMs returns the views of all VMs, protected or not, sorted by name.
-func (vw *Views) VMs() []client.VM {
-	out := []client.VM{}
-	stale := !vw.d.Consensus.IsMaster()
-	assessed, cfg := vw.d.Master.CurrentTerm().Assessed(), vw.d.Master.RecoveryConfig()
-	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, id := range s.VMIDs() {
-			vm := s.VMs[id]
-			if vm.Unprotected {
-				out = append(out, vw.trackedVMView(s, vm))
-				continue
-			}
-			info := vw.observedState(s, vm)
-			v := client.VM{
-				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
-				Priority: s.ConfiguredPolicy(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
-				Epoch: vm.Epoch, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Hold: vm.Hold, Incident: vm.Incident,
-				Migration: vw.migrationView(vm), ToMove: vm.MoveRequest != nil,
-			}
-			assessed.Describe(&v)
-			vw.addNetworkProblem(&v, s, vm, &cfg)
-			describeFirmware(&v, vm)
-			v.Verification = verificationView(vm)
-			addTrouble(&v, s, vm, time.Now())
-			v.Backups = backupsView(vm.SnapshotMetadata)
-			v.Remediations, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
-			if vm.Order != nil {
-				v.Order = vm.Order.Status
-				if vm.Order.Adapted && vm.Order.Epoch == vm.Epoch && vm.Runs() {
-					v.Adapted = vm.Order.Detail
-				}
-			}
-			if vm.Freed != nil && vm.Phase == ledger.PhaseFreed {
-				v.Why = "it is down and waits for a host: " + whyDown(vm.Freed)
-			}
-			if v.StopRequested = vm.StopRequested(); v.StopRequested {
-				v.Failover, v.FailoverProblems, v.Why = client.FailoverOff, nil, failover.StaysOffAsAsked(vm.Name)
-			}
-			if s.OptedOut(id) {
-				v.NotProtected = string(recovery.UnprotectedOperator)
-				v.Why = s.Overrides[id].By + " turned its protection off, so Haven does not restart it; its autostart stays off until its host reports its definition"
-			}
-			out = append(out, v)
+// protectedVMView returns the view of a protected VM.
+func (vw *Views) protectedVMView(s *ledger.State, vm *ledger.VM, assessed master.Assessments, cfg *recovery.Config) client.VM {
+	info := vw.observedState(s, vm)
+	v := client.VM{
+		VM: vm.ID, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
+		Priority: s.ConfiguredPolicy(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
+		Epoch: vm.Epoch, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Hold: vm.Hold, Incident: vm.Incident,
+		Migration: vw.migrationView(vm), ToMove: vm.MoveRequest != nil, StopRequested: vm.StopRequested(),
+	}
+	assessed.Describe(&v)
+	vw.addNetworkProblem(&v, s, vm, cfg)
+	describeFirmware(&v, vm)
+	v.Verification = verificationView(vm)
+	addTrouble(&v, s, vm, time.Now())
+	v.Backups = backupsView(vm.SnapshotMetadata)
+	v.Remediations, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, *cfg, time.Now())
+	if vm.Order != nil {
+		v.Order = vm.Order.Status
+		if vm.Order.Adapted && vm.Order.Epoch == vm.Epoch && vm.Runs() {
+			v.Adapted = vm.Order.Detail
 		}
-		out = vw.d.Platform.DescribeVMs(s, slices.Concat(out, vw.unprotectedVMs(s), vw.unreportedVMs(s)))
-		addDiskFaults(out, vw.FailingVMs(s))
-		addGuests(out, s, vw.guestInput(), &cfg)
-		for i := range out {
-			out[i].HoldText, out[i].Starting, out[i].Stale = holdText(s, out[i].Hold), !stale && vw.isStarting(s, &out[i]), stale
-		}
-	})
-	slices.SortStableFunc(out, func(a, b client.VM) int { return natural.Compare(a.Name, b.Name) })
-	return out
+	}
+	if vm.Freed != nil && vm.Phase == ledger.PhaseFreed {
+		v.Why = "it is down and waits for a host: " + whyDown(vm.Freed)
+	}
+	if v.StopRequested {
+		v.Failover, v.FailoverProblems = client.FailoverOff, nil
+		v.Why = failover.StaysOffAsAsked(vm.Name)
+	}
+	if s.OptedOut(vm.ID) {
+		v.NotProtected = string(recovery.UnprotectedOperator)
+		v.Why = s.Overrides[vm.ID].By + " turned its protection off, so Haven does not restart it; its autostart stays off until its host reports its definition"
+	}
+	return v
 }
 
 // isStarting reports whether a VM does not run yet, and a host that reports is starting it.
@@ -126,11 +108,7 @@ func (vw *Views) VM(name string) (any, error) {
 		if w := s.Overrides[vm.VM]; w != nil {
 			out.Override = &client.VMOverride{Protect: w.Protect, Policy: w.Policy, By: w.By, At: w.At}
 		}
-		for _, p := range recovery.PolicyProblems(s) {
-			if p.VM == vm.VM {
-				out.Problems = append(out.Problems, p.Why)
-			}
-		}
+		out.Problems = recovery.PolicyProblemsOf(s, vm.VM)
 	})
 	return out, nil
 }
@@ -156,12 +134,11 @@ func (vw *Views) Definition(name string) (out client.VMDefinition, err error) {
 
 // FindVM finds a VM by its UUID or its name, protected or not.
 func (vw *Views) FindVM(name string) (client.VM, error) {
+	if name == "" {
+		return client.VM{}, errNoSuchVM(name)
+	}
 	var found []client.VM
-	id, notID := haven.ParseVMID(name)
-	for _, v := range vw.VMs() {
-		if v.VM != id && v.Name != name && (v.Domain == "" || v.Domain != name) {
-			continue
-		}
+	for _, v := range vw.SelectVMs(VMFilter{Name: name}) {
 		// A VM may be defined on several hosts. Prefer the one where it runs.
 		if i := slices.IndexFunc(found, func(o client.VM) bool { return o.VM == v.VM }); i < 0 {
 			found = append(found, v)
@@ -179,12 +156,17 @@ func (vw *Views) FindVM(name string) (client.VM, error) {
 		}
 		return client.VM{}, api.Refused("%d VMs have the name %s; use one of these UUIDs: %s", len(found), name, strings.Join(ids, ", "))
 	}
+	id, notID := haven.ParseVMID(name)
 	hasOverride := false
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { hasOverride = notID == nil && s.Overrides[id] != nil })
 	if !hasOverride {
-		return client.VM{}, fmt.Errorf("VM %q: %w: no host that reports has it", name, haven.ErrNotFound)
+		return client.VM{}, errNoSuchVM(name)
 	}
 	return client.VM{VM: id, State: haven.VMUnknown, Why: "no host that reports has it"}, nil
+}
+
+func errNoSuchVM(name string) error {
+	return fmt.Errorf("VM %q: %w: no host that reports has it", name, haven.ErrNotFound)
 }
 
 // lastListed returns the VMs that a host last listed, if its libvirt lists none now.
@@ -227,67 +209,30 @@ func (vw *Views) ReportedState(vm *ledger.VM) haven.VMInfo {
 	return unknown
 }
 
-// unprotectedVMs returns the VMs that hosts report and that are not in the ledger.
-func (vw *Views) unprotectedVMs(s *ledger.State) []client.VM {
-	var out []client.VM
-	for _, host := range s.HostIDs() {
-		rep := vw.d.Evidence.ReportOf(host)
-		if rep == nil {
-			continue
-		}
-		listed, busy := rep.LastInventory.VMs, !rep.LastInventory.Complete && len(rep.LastInventory.VMs) == 0
-		if busy { // libvirt lists nothing while a hook runs, but the VMs still exist.
-			listed = rep.LastListed
-		}
-		for _, info := range listed {
-			if s.VMs[info.ID] != nil || (busy && info.Manager != "") {
-				continue
-			}
-			if s.Recorded[info.ID] != nil && s.Hosts[host].ConfirmedOff() { // The ledger knows better.
-				continue
-			}
-			v := client.VM{
-				VM: info.ID, Name: info.Name, Manager: info.Manager, Owner: host, State: info.State, Reason: info.Reason,
-				MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs,
-			}
-			v.NotProtected, v.Why = vw.whyUnprotected(s, info)
-			if busy || time.Since(rep.At) > vw.d.Hosts.ConnectedTimeout() {
-				v.State, v.Reason = haven.VMUnknown, fmt.Sprintf("%s when %s last reported", info.State, host)
-				if seen := vw.stateFromHeartbeat(host, info.ID); seen.State != haven.VMUnknown && info.Manager == "" {
-					v.State, v.Reason = seen.State, seen.Reason
-				}
-			}
-			out = append(out, v)
+// reportedVMView returns the view of a VM that a host reports and that is not in the ledger.
+func (vw *Views) reportedVMView(s *ledger.State, host haven.HostID, rep *evidence.HostReport, info haven.VMInfo) client.VM {
+	v := client.VM{
+		VM: info.ID, Name: info.Name, Manager: info.Manager, Owner: host, State: info.State, Reason: info.Reason,
+		MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs,
+	}
+	v.NotProtected, v.Why = vw.whyUnprotected(s, info)
+	if libvirtIsBusy(rep) || time.Since(rep.At) > vw.d.Hosts.ConnectedTimeout() {
+		v.State, v.Reason = haven.VMUnknown, fmt.Sprintf("%s when %s last reported", info.State, host)
+		if seen := vw.stateFromHeartbeat(host, info.ID); seen.State != haven.VMUnknown && info.Manager == "" {
+			v.State, v.Reason = seen.State, seen.Reason
 		}
 	}
-	return out
+	return v
 }
 
-// unreportedVMs returns the recorded VMs that their hosts do not report.
-func (vw *Views) unreportedVMs(s *ledger.State) (out []client.VM) {
-	for _, id := range s.RecordedIDs() {
-		vm := s.Recorded[id]
-		rep := vw.d.Evidence.ReportOf(vm.Owner)
-		if rep != nil && !s.Hosts[vm.Owner].ConfirmedOff() && !hasLostDefinition(s, vm, rep.LastInventory) {
-			continue // The report has the VM, unless its user has just undefined it.
-		}
-		v := vw.trackedVMView(s, vm)
-		v.Obstacles = vm.Obstacles()
-		if rep != nil && v.Reason != client.ReasonHostOff {
-			v.State, v.Reason = haven.VMShutOff, client.ReasonDefinitionLost
-		}
-		out = append(out, v)
+// unreportedVMView returns the view of a recorded VM that its host does not report. rep may be nil.
+func (vw *Views) unreportedVMView(s *ledger.State, vm *ledger.VM, rep *evidence.HostReport) client.VM {
+	v := vw.trackedVMView(s, vm)
+	v.Obstacles = vm.Obstacles()
+	if rep != nil && v.Reason != client.ReasonHostOff {
+		v.State, v.Reason = haven.VMShutOff, client.ReasonDefinitionLost
 	}
-	return out
-}
-
-// hasLostDefinition reports whether a recorded VM is missing from its host's inventory, and no user has undefined it.
-func hasLostDefinition(s *ledger.State, vm *ledger.VM, inv haven.Inventory) bool {
-	if !s.OwnerLost(vm) || !inv.Complete {
-		return false
-	}
-	_, listed := inv.Find(vm.ID)
-	return !listed
+	return v
 }
 
 // trackedVMView returns the view of an unprotected VM from its record in the ledger. The view includes its migration,
@@ -368,9 +313,4 @@ func remediations(vm *ledger.VM) (all []client.Treatment) {
 		all = append(all, t)
 	}
 	return all
-}
-
-// VMsOf filters VMs by host, if one is given.
-func VMsOf(all []client.VM, host haven.HostID) []client.VM {
-	return slices.DeleteFunc(all, func(v client.VM) bool { return host != "" && v.Owner != host })
 }
