@@ -108,7 +108,7 @@ func (a *app) showPending(ctx context.Context, to *target) {
 		return
 	}
 	defer s.close()
-	doc, err := s.get("/v1/status")
+	doc, err := s.get(pathBriefStatus)
 	if err != nil {
 		return
 	}

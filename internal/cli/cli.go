@@ -279,12 +279,15 @@ func printDocument[T any](a *app, cmd *cobra.Command, to *target, path string, r
 
 const staleWarning = "this agent cannot reach the master, so this information may be out of date"
 
+// pathBriefStatus says only whether a master answers, and whether recovery is armed.
+const pathBriefStatus = "/v1/status?brief=true"
+
 // warnStale warns if the agent has no master, so that the output may be outdated, or if recovery is disarmed.
 func (a *app) warnStale(s *session) {
 	if a.json() {
 		return
 	}
-	doc, err := s.get("/v1/status")
+	doc, err := s.get(pathBriefStatus)
 	if err != nil {
 		return // The command has succeeded; the warning is optional.
 	}
@@ -324,35 +327,27 @@ func printList[T any](a *app, cmd *cobra.Command, to *target, path, noun string,
 		a.printRaw(doc)
 		return nil
 	}
-	raws, err := decode[[]json.RawMessage](doc)
+	all, err := decode[[]T](doc)
 	if err != nil {
 		return err
 	}
-	var all []T
-	var names []string
-	for _, raw := range raws {
-		v, err := decode[T](raw)
-		switch {
-		case err != nil:
-			return err
-		case is == nil:
-			all = append(all, v)
-		case is(v) && a.json():
-			a.printRaw(raw)
-			return nil
-		case is(v):
-			one(v)
-			a.warnStale(s)
-			return nil
-		}
-		names = append(names, nameOf(v))
-	}
-	if is != nil {
+	if is == nil {
+		slices.SortStableFunc(all, func(x, y T) int { return natural.Compare(nameOf(x), nameOf(y)) })
+		table(all)
 		a.warnStale(s)
-		return notFound(noun, strings.Join(cmd.Flags().Args(), " "), names)
+		return nil
 	}
-	slices.SortStableFunc(all, func(x, y T) int { return natural.Compare(nameOf(x), nameOf(y)) })
-	table(all)
-	a.warnStale(s)
+	i := slices.IndexFunc(all, is)
+	switch {
+	case i < 0:
+		a.warnStale(s)
+		return notFound(noun, strings.Join(cmd.Flags().Args(), " "), to.names(cmd.Context(), noun))
+	case a.json():
+		raws, _ := decode[[]json.RawMessage](doc) // It has just been decoded as a list.
+		a.printRaw(raws[i])
+	default:
+		one(all[i])
+		a.warnStale(s)
+	}
 	return nil
 }

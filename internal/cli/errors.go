@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -117,10 +118,23 @@ func (a *app) explainNames(c *cobra.Command, args []string, err error) error {
 	return err
 }
 
+// exists reports whether the agent has a host or VM, as noun selects, of this name. It costs less than names.
+func (t *target) exists(ctx context.Context, noun, name string) bool {
+	if noun == "host" {
+		_, found, _ := t.fetchHost(ctx, name)
+		return found
+	}
+	vms, _ := fetch[[]client.VMName](ctx, t, pathVMNames+"&name="+url.QueryEscape(name))
+	return slices.ContainsFunc(vms, func(v client.VMName) bool { return v.Name == name || string(v.VM) == name })
+}
+
 // names returns the names of the cluster's hosts, tokens or VMs, as noun selects. For VMs it also
 // returns their UUIDs. It returns nil if the agent does not answer.
 func (t *target) names(ctx context.Context, noun string) []string {
-	path := map[string]string{"host": "/v1/hosts", "VM": "/v1/vms", "token": client.PathTokens}[noun]
+	path, hasNames := map[string]string{"host": "/v1/hosts", "VM": pathVMNames, "token": client.PathTokens}[noun]
+	if !hasNames {
+		return nil
+	}
 	entries, err := fetch[[]struct{ Host, Name, VM string }](ctx, t, path)
 	if err != nil {
 		return nil

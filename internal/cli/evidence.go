@@ -23,7 +23,7 @@ func (a *app) showEvidence(indent string, es []haven.Evidence, names plain.Names
 }
 
 // vmNames looks names up in a list of VMs. It calls list once, when the first name is needed.
-func vmNames(list func() []client.VM) plain.Names {
+func vmNames(list func() []client.VMName) plain.Names {
 	var byID map[haven.VMID]string
 	return func(id haven.VMID) string {
 		if byID == nil {

@@ -67,7 +67,7 @@ func (a *app) completeSubjects(to *target) cobra.CompletionFunc {
 	lists := []cobra.CompletionFunc{
 		completeFromAPI(to, "/v1/incidents", func(in client.Incident) (string, string) { return string(in.ID), string(in.Step) }),
 		a.completeHosts(to),
-		completeFromAPI(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) }),
+		completeVMs(to),
 	}
 	return func(cmd *cobra.Command, args []string, word string) (all []cobra.Completion, _ cobra.ShellCompDirective) {
 		to.timeout = min(to.timeout, completeTimeout/2)
@@ -140,25 +140,16 @@ func (e explainer) incident() error {
 
 func (e explainer) host() error {
 	return explainAs(e, decisionsPath(e.name), func(decisions []client.Decision) error {
-		doc, err := e.s.get("/v1/hosts")
-		if err != nil {
-			return err
+		h, found, err := e.s.findHost(e.name)
+		if !found {
+			return cmp.Or(err, haven.ErrNotFound)
 		}
-		hosts, err := decode[[]client.Host](doc)
-		if err != nil {
-			return err
-		}
-		for _, h := range hosts {
-			if string(h.Host) == e.name {
-				e.show(h.Summary, func() {
-					names := vmNames(func() []client.VM { return listOf[client.VM](e.s, "/v1/vms") })
-					e.a.showHost(h, names)
-					e.a.showDecisions(decisions, names)
-				})
-				return nil
-			}
-		}
-		return haven.ErrNotFound
+		e.show(h.Summary, func() {
+			names := vmNames(func() []client.VMName { return listOf[client.VMName](e.s, pathVMNames) })
+			e.a.showHost(h, names)
+			e.a.showDecisions(decisions, names)
+		})
+		return nil
 	})
 }
 
@@ -183,7 +174,7 @@ func (e explainer) unknown() error {
 	for _, h := range listOf[client.Host](e.s, "/v1/hosts") {
 		names = append(names, string(h.Host))
 	}
-	for _, v := range listOf[client.VM](e.s, "/v1/vms") {
+	for _, v := range listOf[client.VMName](e.s, pathVMNames) {
 		names = append(names, v.Name)
 	}
 	for _, in := range listOf[client.Incident](e.s, "/v1/incidents") {

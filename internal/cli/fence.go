@@ -117,7 +117,10 @@ func (a *app) showActs(all []client.FenceAct) {
 // askToConfirm describes the host's state and the effect of confirming it off, and asks for the host's name. It
 // writes to standard error, which stays on the terminal when the output is redirected.
 func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force bool) error {
-	h, err := f.fetchHost(cmd, name)
+	h, found, err := f.fetchHost(cmd.Context(), name)
+	if err == nil && !found {
+		err = notFound("host", name, f.names(cmd.Context(), "host"))
+	}
 	if errors.Is(err, haven.ErrNotFound) && f.onlyInLedger(cmd, name) {
 		writeWrapped(a.Stderr, "", name+" is not configured, so Haven cannot check it. If it is still running, its VMs will run twice and corrupt their disks.", lineWidth)
 		return a.confirmByName("host", name)
@@ -143,22 +146,6 @@ func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force b
 		say("With --force, this proceeds even if the host shows signs of life.")
 	}
 	return a.confirmByName("host", name)
-}
-
-// fetchHost fetches the current state of a host.
-func (f *actFlags) fetchHost(cmd *cobra.Command, name string) (client.Host, error) {
-	hosts, err := fetch[[]client.Host](cmd.Context(), f.target, "/v1/hosts")
-	if err != nil {
-		return client.Host{}, err
-	}
-	var names []string
-	for _, h := range hosts {
-		if string(h.Host) == name {
-			return h, nil
-		}
-		names = append(names, string(h.Host))
-	}
-	return client.Host{}, notFound("host", name, names)
 }
 
 // onlyInLedger reports whether a host was deleted from the configuration without being removed.

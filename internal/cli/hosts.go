@@ -2,7 +2,10 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,16 +29,41 @@ name, show all evidence for that host.`,
 	cmd.ValidArgsFunction = a.completeHosts(to)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var is func(client.Host) bool
+		path := "/v1/hosts"
 		if len(args) > 0 {
+			path = pathOneHost(args[0])
 			is = func(h client.Host) bool { return string(h.Host) == args[0] }
 		}
-		names := vmNames(func() []client.VM {
-			vms, _ := fetch[[]client.VM](cmd.Context(), to, "/v1/vms") // Without the list, UUIDs are shown.
+		names := vmNames(func() []client.VMName {
+			vms, _ := fetch[[]client.VMName](cmd.Context(), to, pathVMNames) // Without the list, UUIDs are shown.
 			return vms
 		})
-		return printList(a, cmd, to, "/v1/hosts", "host", is, a.showHosts, func(h client.Host) { a.showHost(h, names) })
+		return printList(a, cmd, to, path, "host", is, a.showHosts, func(h client.Host) { a.showHost(h, names) })
 	}
 	return cmd
+}
+
+// pathOneHost returns the path of a list that has the named host, if that exists.
+func pathOneHost(name string) string { return "/v1/hosts?host=" + url.QueryEscape(name) }
+
+// findHost fetches one host. found is false if it is not configured.
+func (s *session) findHost(name string) (_ client.Host, found bool, err error) {
+	hosts, err := getAs[[]client.Host](s, pathOneHost(name))
+	i := slices.IndexFunc(hosts, func(h client.Host) bool { return string(h.Host) == name })
+	if i < 0 {
+		return client.Host{}, false, err
+	}
+	return hosts[i], true, nil
+}
+
+// fetchHost is findHost in a new session.
+func (t *target) fetchHost(ctx context.Context, name string) (_ client.Host, found bool, err error) {
+	s, err := t.dial(ctx)
+	if err != nil {
+		return client.Host{}, false, err
+	}
+	defer s.close()
+	return s.findHost(name)
 }
 
 func (a *app) showHosts(hosts []client.Host) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -133,15 +132,14 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 		}
 	}
 	for {
-		hosts, err := to.fetchHosts(ctx)
+		h, _, err := to.fetchHost(ctx, host)
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(hosts, func(h client.Host) bool { return string(h.Host) == host })
-		if i < 0 || hosts[i].Maintenance == nil {
+		m := h.Maintenance
+		if m == nil {
 			return fmt.Errorf("%s left maintenance mode before it was empty", host)
 		}
-		m := hosts[i].Maintenance
 		if m.Empty && m.WhyNeeded() != "" {
 			a.progress(fmt.Sprintf("%s is empty, but do not reboot it or power it off yet: %s.", host, m.WhyNeeded()))
 			return nil
@@ -150,7 +148,7 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 			a.progress(host + " is empty: it can be rebooted or powered off.")
 			return nil
 		}
-		if hosts[i].Verdict.Actionable() {
+		if h.Verdict.Actionable() {
 			return fmt.Errorf("%s failed before it was empty: see 'haven explain %s'", host, host)
 		}
 		stuck := len(m.Left) > 0 || len(m.Awaited) > 0
@@ -174,20 +172,6 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 			return ctx.Err()
 		}
 	}
-}
-
-// fetchHosts fetches the host list in a new session.
-func (t *target) fetchHosts(ctx context.Context) ([]client.Host, error) {
-	s, err := t.dial(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer s.close()
-	doc, err := s.get("/v1/hosts")
-	if err != nil {
-		return nil, err
-	}
-	return decode[[]client.Host](doc)
 }
 
 // remainingVMLine describes a VM that is still on a host in maintenance. ends is true if the VM will not leave without an

@@ -113,7 +113,11 @@ func (t *table) write(to io.Writer, limit int) {
 }
 
 // printTable prints a table, fitted to the terminal unless --wide is set.
-func (a *app) printTable(t *table) { t.write(a.Stdout, a.lineLimit()) }
+func (a *app) printTable(t *table) {
+	var b strings.Builder // One write, not one for each line.
+	t.write(&b, a.lineLimit())
+	a.printf("%s", b.String())
+}
 
 // lineLimit returns the longest line to write, or 0 for no limit, as in a pipe.
 func (a *app) lineLimit() int {

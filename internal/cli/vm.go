@@ -101,6 +101,9 @@ may also be JSON. 'haven vm unset' clears a field.`,
 
 // warnTypo warns about a name that is unknown but close to a known one. A policy may name a future host or VM.
 func (t *target) warnTypo(ctx context.Context, noun, name string) {
+	if t.exists(ctx, noun, name) {
+		return
+	}
 	if known := t.names(ctx, noun); !slices.Contains(known, name) && suggest.Nearest(name, known) != "" {
 		t.a.warnf("the policy is saved, but %s", notFound(noun, name, known))
 	}
@@ -168,7 +171,7 @@ and stays off until a host has its definition again.`,
 }
 
 func completeVMs(to *target) cobra.CompletionFunc {
-	return completeFromAPI(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
+	return completeFromAPI(to, pathVMNames, func(v client.VMName) (string, string) { return v.Name, string(v.Owner) })
 }
 
 // changePolicy sends a change of a VM's policy or protection, and prints the effective policy.

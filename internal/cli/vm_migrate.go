@@ -35,7 +35,7 @@ snapshots, and stays off.`,
 	later := cmd.Flags().Bool("when-possible", false, "if it cannot migrate now, migrate it once it can")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "wait")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "when-possible")
-	cmd.ValidArgsFunction = completeFromAPI(f.target, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
+	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		act, done := client.Act{Cancel: *cancel, WhenPossible: *later}, fmt.Sprintf("%s will migrate; follow that with 'haven vms %s'.", args[0], args[0])
 		if len(args) > 1 {

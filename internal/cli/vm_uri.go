@@ -78,7 +78,7 @@ func getAs[T any](s *session, path string) (v T, err error) {
 // locateVM returns a VM and its host. It fails unless the host is certain: a tool that misses the
 // VM there would create it again.
 func locateVM(s *session, name string) (v client.VM, host client.Host, err error) {
-	st, err := getAs[client.Status](s, "/v1/status")
+	st, err := getAs[client.Status](s, pathBriefStatus)
 	if err != nil {
 		return v, host, err
 	}

@@ -14,6 +14,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
+// pathVMNames lists only the names, UUIDs and hosts of the VMs.
+const pathVMNames = "/v1/vms?brief=true"
+
 func (a *app) vms() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "vms [VM]", Short: "List VMs, their hosts, and why they wait or are unprotected", Args: cobra.MaximumNArgs(1),
@@ -31,12 +34,12 @@ Without a master, it shows what this host last knew of the protected VMs.`,
 	}
 	to := a.addTargetFlags(cmd)
 	verbose := cmd.Flags().BoolP("verbose", "v", false, "for a VM that cannot start, also show its last attempt and what each host lacks")
-	cmd.ValidArgsFunction = completeFromAPI(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
+	cmd.ValidArgsFunction = completeVMs(to)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var is func(client.VM) bool
 		path := "/v1/vms"
 		if len(args) > 0 {
-			path += "?check=" + url.QueryEscape(args[0])
+			path += "?" + url.Values{"name": {args[0]}, "check": {args[0]}}.Encode()
 			is = func(v client.VM) bool {
 				return v.Name == args[0] || (v.Domain != "" && v.Domain == args[0]) || strings.EqualFold(string(v.VM), args[0])
 			}
