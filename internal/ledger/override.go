@@ -108,6 +108,16 @@ func (c SetOverride) apply(s *State, _ Position) error {
 	return nil
 }
 
+// setsOnlyPolicy reports whether commands are a change of a VM's policy, but not of its protection, after its audit entry.
+func setsOnlyPolicy(cmds []Command) bool {
+	if len(cmds) != 2 {
+		return false
+	}
+	_, isAudit := cmds[0].(RecordAct)
+	override, isOverride := cmds[1].(SetOverride)
+	return isAudit && isOverride && override.Protect == ""
+}
+
 func (c UnprotectVM) apply(s *State, _ Position) error {
 	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {
 		return err

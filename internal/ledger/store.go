@@ -30,6 +30,8 @@ type Store struct {
 	// broken is set once the log has an entry that this version cannot apply. Later entries are refused.
 	broken       error
 	fingerprints []IndexedFingerprint // the recent fingerprints, oldest first
+	// onlySetPolicy is the result of setsOnlyPolicy for the last entry.
+	onlySetPolicy bool
 }
 
 // NewStore returns an empty copy.
@@ -77,6 +79,7 @@ func (st *Store) ApplyWithEvents(index, term uint64, data []byte, emit func(Even
 	}
 	st.recordFingerprint(index)
 	st.at = Position{index, term}
+	st.onlySetPolicy = setsOnlyPolicy(cmds)
 	errs := make([]error, len(cmds))
 	linked := st.state.link(cmds)
 	for i, c := range cmds {
@@ -95,6 +98,13 @@ func (st *Store) ApplyWithEvents(index, term uint64, data []byte, emit func(Even
 		return st.broken
 	}
 	return errs
+}
+
+// LastEntryOnlySetPolicy reports whether the entry that was applied last did no more than change a VM's policy.
+func (st *Store) LastEntryOnlySetPolicy() bool {
+	st.mu.RLock()
+	defer st.mu.RUnlock()
+	return st.onlySetPolicy
 }
 
 type snapshot struct {

@@ -274,13 +274,6 @@ func (au *Audit) viewPowerHistory(bool) (any, error) {
 // commitAudited commits commands as one batch, together with the audit entry of the request that ctx belongs
 // to. If the ledger rejects a command, it returns a conflict error with the reason.
 func (au *Audit) commitAudited(ctx context.Context, cmds ...ledger.Command) error {
-	defer au.d.Detector.Wake()
-	return au.commitUnhurried(ctx, cmds...)
-}
-
-// commitUnhurried is like commitAudited, but causes no pass of the master, which looks at every VM. The next regular
-// pass, within a second, finds the change.
-func (au *Audit) commitUnhurried(ctx context.Context, cmds ...ledger.Command) error {
 	cmds = auditOf(ctx).addEntry(cmds)
 	errs, err := au.d.Consensus.Commit(ctx, cmds...)
 	if err != nil {

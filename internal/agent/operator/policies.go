@@ -39,12 +39,11 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if override.Protect == ledger.ProtectNo && vm.Reason == client.ReasonDefinitionLost {
 		commands = append(commands, cm.dropRecord(vm.VM)...)
 	}
-	commit := cm.audit.commitUnhurried
-	if override.Protect != "" || awaitsDecision(&vm) {
-		commit = cm.audit.commitAudited
-	}
-	if err := commit(ctx, commands...); err != nil {
+	if err := cm.audit.commitAudited(ctx, commands...); err != nil {
 		return nil, err
+	}
+	if awaitsDecision(&vm) {
+		cm.d.Detector.Wake() // Unlike other commits, a change of policy does not do that by itself.
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
 	cm.notifyOperatorAction(c, q.Act, auditOf(ctx).details)

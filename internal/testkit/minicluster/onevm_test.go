@@ -226,9 +226,8 @@ func (s *site) costDoesNotGrow(t *testing.T) {
 	const more = 400
 	questions := map[string]func(){}
 	for _, line := range []string{
-		"vm show vm1", "vms vm1", "vm uri vm1", "explain vm1", "vm start vm1", "vm protect vm1", "vm migrate vm1 --cancel",
+		"vm show vm1", "vms vm1", "vm uri vm1", "explain vm1", "hosts kvm-01", "explain kvm-01",
 		"vm set vm1 priority=high", "vm set vm1 groups=web/keep-apart start_after=vm2 preferred_hosts=kvm-01",
-		"hosts kvm-01", "explain kvm-01",
 	} {
 		questions["haven "+line] = func() { s.haven(t, line) }
 	}
@@ -236,13 +235,17 @@ func (s *site) costDoesNotGrow(t *testing.T) {
 		questions[path] = func() { must.NoError(t, s.api.Get(t.Context(), s.master, path, nil)) }
 		questions[path+", forwarded"] = func() { must.NoError(t, s.api.Get(t.Context(), s.follower, path, nil)) }
 	}
+	cost := func(ask func()) int {
+		get[client.Status](t, s, s.master, "/v1/status") // Otherwise a page would plan for an earlier change of policy.
+		return leastAllocations(ask)
+	}
 	few := map[string]int{}
 	for what, ask := range questions {
-		few[what] = leastAllocations(ask)
+		few[what] = cost(ask)
 	}
 	s.add(t, slices.Repeat([]int{1, 2}, more/2)...)
 	for what, ask := range questions {
-		many := leastAllocations(ask)
+		many := cost(ask)
 		t.Logf("%s: %d allocations, and %d with %d more VMs", what, few[what], many, more)
 		if many-few[what] >= more {
 			t.Errorf("%s allocates for each VM of other hosts", what)

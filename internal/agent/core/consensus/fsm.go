@@ -29,7 +29,11 @@ func (m fsm) Apply(index, term uint64, at time.Time, data []byte) any {
 			e.applied(results)
 		}
 	}
-	m.nd.d.WakeDetector()
+	// A pass of the master looks at every VM, and a script may change the policy of each. The next regular pass,
+	// within a second, finds such a change.
+	if !m.nd.d.Ledger.LastEntryOnlySetPolicy() {
+		m.nd.d.WakeDetector()
+	}
 	return answer
 }
 
