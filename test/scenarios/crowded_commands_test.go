@@ -86,7 +86,7 @@ func dailyWrites(vm string) []dailyCommand {
 	}, {
 		name: "`vm shutdown --force`, until it is off", cli: "vm shutdown --force " + vm,
 		path: client.PathVM(vm) + "/shutdown", body: client.Act{Force: true},
-		done: func(v client.VM) bool { return v.State == haven.VMShutOff && v.Desired == "stopped" },
+		done: isShutOff,
 	}}
 }
 
@@ -119,6 +119,29 @@ func (c *crowdedSite) timeCommands(vm string) {
 	for _, way := range ways {
 		c.timeWrites(way, vm)
 	}
+	c.timeStartByHand(vm)
+}
+
+// timeStartByHand times a start that passes through the start guard.
+func (c *crowdedSite) timeStartByHand(vm string) {
+	c.t.Helper()
+	virsh := func(command string, done func(client.VM) bool) func(context.Context) error {
+		return func(ctx context.Context) error {
+			if _, err := c.full.Virsh(ctx, command, vm); err != nil {
+				return err
+			}
+			return awaitAnswer(ctx, c, client.PathVM(vm), done)
+		}
+	}
+	start := virsh("start", func(v client.VM) bool { return v.Desired == "running" })
+	var starts, stops timing
+	for range writeRounds {
+		if !starts.take(c.t, commandLimit, start) || !stops.take(c.t, commandLimit, virsh("destroy", isShutOff)) {
+			break
+		}
+	}
+	c.note("`virsh start`, until Haven shows it, ms", starts.figure())
+	c.note("`virsh destroy`, until Haven shows it, ms", stops.figure())
 }
 
 func (c *crowdedSite) timeRead(way commandWay, read dailyCommand) {

@@ -49,8 +49,8 @@ const idleVMXML = `<domain type='qemu'>
 const (
 	// otherImagesPerVM is how many images that belong to no VM the folder has for each definition.
 	otherImagesPerVM = 3
-	// protectedShare is the part of the definitions that is protected: one in so many.
-	protectedShare = 10
+	// protectedShare, divided into the size, is the number of protected VMs on each host. Each takes a start of QEMU.
+	protectedShare = 30
 	// fillLimit bounds each step of filling the site.
 	fillLimit = 5 * time.Minute
 )
@@ -74,22 +74,35 @@ func (c *crowdedSite) fill() (subject string) {
 		c.writeShared(name+".qcow2", image)
 		definition := fmt.Sprintf(idleVMXML, name, uuid.NewV4(), lab.HostStorePath)
 		c.ok(os.WriteFile(h.Path(filepath.Join(libvirtDefinitions, name+".xml")), []byte(definition), 0o600))
-		if i < c.size/protectedShare {
+		if len(toProtect[h]) < c.size/protectedShare {
 			toProtect[h] = append(toProtect[h], name)
 		}
 	}
 	c.ok(c.lab.Each(func(h *lab.Host) error { return h.Signal(ctx, "libvirtd", syscall.SIGHUP) }))
 	c.awaitVMs(ctx, c.size, "listed", func(client.VM) bool { return true })
 
-	// A VM becomes protected when it first runs.
-	c.virshForEach(ctx, "start", toProtect)
-	c.awaitVMs(ctx, c.size/protectedShare, "protected", func(v client.VM) bool { return v.Protected })
-	c.virshForEach(ctx, "destroy", toProtect)
-	c.awaitVMs(ctx, c.size/protectedShare, "protected and shut off", func(v client.VM) bool {
-		return v.Protected && v.Desired == "stopped" && v.State == haven.VMShutOff
-	})
+	c.runOnce(ctx, toProtect)
 	return toProtect[c.full][0]
 }
+
+// runOnce starts and stops VMs, because a VM becomes protected when it first runs. To save time, the start guard
+// is not asked.
+func (c *crowdedSite) runOnce(ctx context.Context, vms map[*lab.Host][]string) {
+	c.t.Helper()
+	total := 0
+	for h, names := range vms {
+		total += len(names)
+		c.hookRuns(h, "true")
+		defer c.hookRuns(h, binaries+"/havend")
+	}
+	c.virshForEach(ctx, "start", vms)
+	c.progress("%d VMs run", total)
+	c.awaitVMs(ctx, total, "protected", func(v client.VM) bool { return v.Protected })
+	c.virshForEach(ctx, "destroy", vms)
+	c.awaitVMs(ctx, total, "protected and shut off", func(v client.VM) bool { return v.Protected && isShutOff(v) })
+}
+
+func isShutOff(v client.VM) bool { return v.State == haven.VMShutOff && v.Desired == "stopped" }
 
 // emptyImage returns the smallest qcow2 file.
 func (c *crowdedSite) emptyImage() []byte {

@@ -100,7 +100,7 @@ func (c *crowdedSite) measure() {
 
 	c.note("Elections", figure{value: float64(c.raftTerm() - firstTerm)})
 	c.note("Readers' requests per second", figure{value: load.requestRate()})
-	c.note("Readers' requests that a live host refused or delayed for 8 s, %", figure{value: load.failedPercent()})
+	c.note("Readers' requests that were refused or took over 8 s, %", figure{value: load.failedPercent()})
 	c.noPowerCommands()
 }
 
