@@ -10,7 +10,7 @@ import (
 
 // buildHeartbeat returns the heartbeat that this agent writes to the stores.
 func (a *Agent) buildHeartbeat() storagebeat.Heartbeat {
-	starting := a.vms.Orders.Starting(0)
+	starting := slices.Concat(a.vms.Orders.Starting(0), a.vms.Definitions.AnnouncedStarts())
 	vms, complete := a.vmWatcher.Running()
 	departed, missed := a.vmWatcher.MigratedAway() // Read after Running, so that a VM that migrates away in between is in one of the lists.
 	for _, id := range starting {

@@ -79,11 +79,11 @@ func (m *Machine) knownToHave(s *ledger.State, h *ledger.Host, id haven.VMID) bo
 		return reported && writes == haven.Yes
 	case writes == haven.Yes:
 		return true
-	case s.VMs[id] == nil:
-		return false
 	case h.ConfirmedOff():
 		unregistered, _ := m.inventories.unregisteredVMs(s, h.ID)
 		return slices.Contains(unregistered, id)
+	case s.VMs[id] == nil:
+		return false
 	}
 	return k.HadVMSinceReport(id).Suggested()
 }

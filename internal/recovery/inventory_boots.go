@@ -29,6 +29,9 @@ func (ic *inventoryCache) unregisteredVMs(s *ledger.State, host haven.HostID) (v
 		return nil, true
 	}
 	if boot, vms := ic.known(h).CurrentList(); h.Unregistered(boot) {
+		vms = slices.Concat(vms, ic.known(h).ListedNowIn(boot)) // Its agent may have announced a deferred start.
+		slices.Sort(vms)
+		vms = slices.Compact(vms)
 		ic.helperLists[host] = helperList{boot, vms}
 		return vms, true
 	}

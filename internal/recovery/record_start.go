@@ -24,6 +24,11 @@ func CheckStranded(s *ledger.State, in Input, cfg Config, id haven.VMID) error {
 	if err := checkInventories(s, in, id); err != nil {
 		return err
 	}
+	for _, host := range s.HostIDs() {
+		if in.Hosts[host].Known(s.Hosts[host], in.Now, 0).HasInUnregisteredBoot(id) {
+			return fmt.Errorf("it is running or starting on %s, which has booted and does not reach the master (see 'haven explain %[1]s')", host)
+		}
+	}
 	if vm.Desired == ledger.DesiredRunning {
 		return checkCutOffByLease(s.Hosts[vm.Owner], cfg, vm)
 	}
@@ -59,6 +64,16 @@ func hostWithOtherDefinition(s *ledger.State, in Input, vm *ledger.VM) haven.Hos
 		}
 	}
 	return ""
+}
+
+// LastBootsOfFormerHosts returns the boots, confirmed off, of the hosts from which a recorded VM was taken.
+func LastBootsOfFormerHosts(s *ledger.State, vm *ledger.VM) (boots []haven.BootID) {
+	for _, id := range vm.LeftoverDefinitionHosts {
+		if h := s.Hosts[id]; h != nil && h.ConfirmedOff() {
+			boots = append(boots, h.Boot)
+		}
+	}
+	return boots
 }
 
 // assignLeftover adds to an instruction what a host must do if its definition of a recorded VM is a leftover: it must not

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // recordingWorld has three hosts, protects no VM unless it opts in, and counts the copies and commands.
@@ -386,6 +387,37 @@ func TestCheckStranded(t *testing.T) {
 				t.Errorf("got %v, want %q", err, tt.want)
 			}
 		})
+	}
+}
+
+// P1: the old host has booted, reaches no master, and has announced the VM's deferred start. Only its agent lists that.
+func TestDeferredStartExcludesAllOthers(t *testing.T) {
+	w := newRecordingWorld(t)
+	id := w.addVM("lab", w.a, 512)
+	w.run(5 * time.Second)
+	w.kill("a")
+	w.run(time.Minute)
+	announce := func(vms ...haven.VMID) Input {
+		in := w.input()
+		view := in.Hosts["a"]
+		view.Observed.Heartbeats = []knowledge.Heartbeat{
+			{Boot: "new", ByAgent: true, Advancing: true, Complete: true, VMs: vms, Listed: knowledge.Span{Earliest: w.now.Add(-2 * time.Second)}},
+			{Boot: "new", Advancing: true, Complete: true, Listed: knowledge.Span{Earliest: w.now.Add(-time.Second)}},
+		}
+		in.Hosts["a"] = view
+		return in
+	}
+	byHand := ledger.Claim{VM: id, Name: "lab", Host: "b", Boot: w.b.boot}
+	for name, check := range map[string]func(Input) error{
+		"an operator's request": func(in Input) error { return CheckStranded(w.state, in, w.cfg, id) },
+		"the start guard":       func(in Input) error { return CheckClaim(w.state, in, w.cfg, byHand, false) },
+	} {
+		if err := check(announce()); err != nil {
+			t.Errorf("%s without an announcement: %v", name, err)
+		}
+		if err := check(announce(id)); !strings.Contains(fmt.Sprint(err), "running or starting on a") {
+			t.Errorf("%s: got %v", name, err)
+		}
 	}
 }
 

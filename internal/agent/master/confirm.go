@@ -1,6 +1,7 @@
 package master
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -41,7 +42,7 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 	}
 	var ans peer.ConfirmAnswer
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		elsewhere := sv.seenRunning(s, q.VM, from)
+		elsewhere := cmp.Or(sv.seenRunning(s, q.VM, from), sv.startedWithoutMaster(s, q.VM))
 		ans.Term = haven.Term{Generation: s.Generation, Term: m.Term.Term}
 		vm, h := s.VMs[q.VM], s.Hosts[from]
 		switch {
@@ -75,6 +76,20 @@ func (sv *Server) seenRunning(s *ledger.State, id haven.VMID, except haven.HostI
 			continue
 		}
 		if info, _ := rep.LastInventory.Find(id); info.State == haven.VMRunning {
+			return host
+		}
+	}
+	return ""
+}
+
+// startedWithoutMaster returns a host that has made or announced the deferred start of an unprotected VM, or "". It may
+// have done so while there was no master, and the VM's order was waiting to be delivered (P1).
+func (sv *Server) startedWithoutMaster(s *ledger.State, id haven.VMID) haven.HostID {
+	if vm := s.VMs[id]; vm == nil || !vm.Unprotected {
+		return ""
+	}
+	for _, host := range s.HostIDs() {
+		if sv.d.Detector.Known(host, s.Hosts[host]).HasInUnregisteredBoot(id) {
 			return host
 		}
 	}

@@ -77,7 +77,8 @@ func recordedOn(s *ledger.State, host haven.HostID, inv haven.Inventory) (all []
 		}
 		all = append(all, peer.RecordedVM{
 			VM: vm.ID, Name: vm.Name, MayRunElsewhere: vm.MayRunElsewhere(),
-			Firmware: vm.Facts.Needs.FirmwareState, FirmwareDigest: vm.Firmware.Digest,
+			EndedBoots: peer.EndedBootsOf(recovery.LastBootsOfFormerHosts(s, vm)),
+			Firmware:   vm.Facts.Needs.FirmwareState, FirmwareDigest: vm.Firmware.Digest,
 		})
 	}
 	return all

@@ -47,9 +47,20 @@ type RecordedVM struct {
 	Name string     `json:"name"`
 	// MayRunElsewhere is set if an operator could start it on another host while this one is off.
 	MayRunElsewhere bool `json:"may_run_elsewhere,omitempty"`
+	// EndedBoots are those of the hosts that still have the VM's old definition, and are confirmed off.
+	EndedBoots EndedBoots `json:"ended_boots,omitzero"`
 	// Firmware and FirmwareDigest are as in [haven.VMAssignment].
 	Firmware       bool   `json:"firmware,omitempty"`
 	FirmwareDigest string `json:"firmware_digest,omitempty"`
+}
+
+// EndedBoots lists boots whose last heartbeats may name a VM that has moved on. Unused entries are empty.
+type EndedBoots [4]haven.BootID
+
+// EndedBootsOf returns as many of the boots as fit. One that is left out only makes a start wait for a master.
+func EndedBootsOf(boots []haven.BootID) (ended EndedBoots) {
+	copy(ended[:], boots)
+	return ended
 }
 
 // DisableAutostartRequest asks an agent to take over a VM's autostart from libvirt, because the VM is about

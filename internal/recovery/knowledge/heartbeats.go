@@ -33,6 +33,8 @@ type Heartbeat struct {
 	MayDepart bool
 	// StoppingForIsolation is set if the agent wrote the list while it stopped its VMs because it is isolated.
 	StoppingForIsolation bool
+	// SeesMaster is set if the writer knew of a master.
+	SeesMaster bool
 	// Final is set if the store holds the record intact, and the agent wrote it at the end of a clean shutdown.
 	Final bool
 }
@@ -112,6 +114,11 @@ func (h *Host) StoreWithHeartbeats() string {
 	return ""
 }
 
+// SeesMaster reports whether the host writes heartbeats now, and knows of a master.
+func (h *Host) SeesMaster() bool {
+	return slices.ContainsFunc(h.Observed.Heartbeats, func(b Heartbeat) bool { return b.Advancing && b.SeesMaster })
+}
+
 // StopsVMsForIsolation reports whether the registered boot says that it is isolated and is stopping its VMs.
 func (h *Host) StopsVMsForIsolation() bool {
 	b := h.current()
@@ -137,6 +144,24 @@ func (h *Host) ListedIn(boot haven.BootID) (vms []haven.VMID) {
 		}
 	}
 	return vms
+}
+
+// ListedNowIn returns the VMs in those heartbeats of one boot that still advance. Unlike CurrentList, it does not miss
+// a start that only the agent lists so far.
+func (h *Host) ListedNowIn(boot haven.BootID) (vms []haven.VMID) {
+	for i := range h.Observed.Heartbeats {
+		if b := &h.Observed.Heartbeats[i]; b.Boot == boot && b.Advancing {
+			vms = append(vms, b.VMs...)
+		}
+	}
+	return vms
+}
+
+// HasInUnregisteredBoot reports whether a boot that has not registered lists a VM now.
+func (h *Host) HasInUnregisteredBoot(vm haven.VMID) bool {
+	return slices.ContainsFunc(h.UnregisteredBoots(), func(boot haven.BootID) bool {
+		return slices.Contains(h.ListedNowIn(boot), vm)
+	})
 }
 
 // ListedInUnregisteredBoot reports whether a heartbeat of a boot that never registered lists a VM, however old it is.

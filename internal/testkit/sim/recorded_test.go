@@ -165,3 +165,128 @@ func TestRecordedVMStartsWithItsHost(t *testing.T) {
 		}})
 	}
 }
+
+// startElsewhere makes the VM an unprotected one with autostart, loses its host, and starts it on the host that it returns.
+func (l lifecycle) startElsewhere() *sim.Host {
+	l.unprotectWithTemplate()
+	l.loseHost()
+	l.start(l.third, l.Master())
+	home := l.Host(l.World.RunsOn(l.vm())[0])
+	l.poll("its autostart", 12*time.Minute, func() bool { return l.infoOn(home).Autostart })
+	l.Sleep(10 * time.Second)
+	return home
+}
+
+// isolateAll cuts the network between all hosts, as a router does that is down.
+func (l lifecycle) isolateAll(on bool) {
+	for _, h := range l.Hosts() {
+		l.Isolate(h, on)
+	}
+}
+
+// wantStarts checks how often the VM has been started in all.
+func (l lifecycle) wantStarts(want int) {
+	if got := l.World.Starts(l.vm()); got != want {
+		l.Broken("the VM was started %d times, want %d; it runs on %v", got, want, l.World.RunsOn(l.vm()))
+	}
+}
+
+// P1 and P12: a host that reaches no master learns from the stores whether it may make a deferred start.
+func TestDeferredStartWithoutAMaster(t *testing.T) {
+	const longEnough = vms.DeferStartsFor + 2*time.Minute
+	bootIsolated := func(l lifecycle) {
+		l.Isolate(l.h, true)
+		l.h.PowerOn()
+		l.Sleep(longEnough)
+	}
+	// blackout boots some hosts without a network, and waits as long as P12 allows.
+	blackout := func(l lifecycle, boot ...*sim.Host) {
+		l.cutAllPower()
+		l.isolateAll(true)
+		for _, h := range boot {
+			h.PowerOn()
+		}
+		l.Sleep(3 * time.Minute)
+	}
+	repair := func(l lifecycle) {
+		l.isolateAll(false)
+		for _, h := range l.Hosts() {
+			h.PowerOn()
+		}
+		l.Sleep(3 * time.Minute)
+	}
+	playLifecycles(t, map[string]func(lifecycle){
+		"it runs elsewhere": func(l lifecycle) {
+			home := l.startElsewhere()
+			bootIsolated(l)
+			repair(l)
+			l.wantRunsOn(home)
+			l.wantStarts(2)
+			l.definedOnlyOn(home)
+		},
+		"it was moved and is stopped": func(l lifecycle) {
+			l.unprotectWithTemplate()
+			l.loseHost()
+			l.move(l.third)
+			bootIsolated(l)
+			repair(l)
+			l.staysOff()
+		},
+		"it is started elsewhere while its host waits": func(l lifecycle) {
+			l.unprotectWithTemplate()
+			l.loseHost()
+			l.Isolate(l.h, true)
+			l.h.PowerOn()
+			l.Sleep(vms.DeferStartsFor)
+			l.start(l.third, l.Master())
+			l.Sleep(longEnough)
+			repair(l)
+			l.wantStarts(2)
+		},
+		"it has not moved": func(l lifecycle) {
+			l.unprotectWithTemplate()
+			l.loseHost()
+			bootIsolated(l)
+			l.wantStarts(1)
+			repair(l)
+			l.wantRunsOn(l.h)
+		},
+		"a blackout, and both hosts have it": func(l lifecycle) {
+			home := l.startElsewhere()
+			blackout(l, l.Hosts()...)
+			l.wantRunsOn(home)
+			repair(l)
+			l.wantStarts(3)
+			l.definedOnlyOn(home)
+		},
+		"a blackout, and its old host stays off": func(l lifecycle) {
+			home := l.startElsewhere()
+			blackout(l, home)
+			l.wantRunsOn(home)
+			repair(l)
+			l.wantStarts(3)
+		},
+		"a blackout, and its new host stays off": func(l lifecycle) {
+			home := l.startElsewhere()
+			blackout(l, l.h)
+			l.wantStarts(2)
+			repair(l)
+			l.wantRunsOn(home)
+		},
+		"a master comes after the start": func(l lifecycle) {
+			l.unprotectWithTemplate()
+			l.loseHost()
+			blackout(l, l.h)
+			l.wantRunsOn(l.h)
+			for _, h := range l.Hosts() {
+				l.Isolate(h, h == l.h)
+				h.PowerOn()
+			}
+			l.Sleep(time.Minute)
+			l.expect("haven vm start {vm}", cli.ExitRefused, "running or starting on {host}")
+			repair(l)
+			l.wantRunsOn(l.h)
+			l.wantStarts(2)
+		},
+	})
+}

@@ -50,6 +50,7 @@ func (df *Definitions) SetInstructions(protected []haven.VMAssignment, recorded 
 	protected = df.withoutManaged(protected)
 	df.protected.Store(&protected)
 	df.recorded.Store(&recorded)
+	df.instructedAt.Store(new(time.Now()))
 	df.candidates.settle(protected, time.Now())
 	select { // There is no other sender, so the channel has room after this.
 	case <-df.instructions:

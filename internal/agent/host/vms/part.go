@@ -107,6 +107,10 @@ type Definitions struct {
 	recorded     atomic.Pointer[[]peer.RecordedVM]    // the master's latest list of recorded VMs here
 	instructions chan instructions                    // holds the latest instructions only
 
+	instructedAt  atomic.Pointer[time.Time]    // when the latest instructions arrived
+	announced     atomic.Pointer[[]haven.VMID] // see AnnouncedStarts
+	deferredStart atomic.Pointer[haven.VMID]   // the VM whose deferred start is in progress, or nil
+
 	replacing chan struct{}            // held while definitions are set aside or received
 	received  map[haven.VMID]time.Time // when stopped VMs moved here; guarded by replacing
 

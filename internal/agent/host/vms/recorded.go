@@ -9,19 +9,17 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // An operator can start a recorded VM, an unprotected one that the ledger has a copy of, on another host while this one
 // is off. libvirt must then not start it when this host boots (P1). So the boot gate defers the starts of such VMs, and
-// this agent makes them once a master confirms that the VM is still this host's.
+// this agent makes them once a master, or else the stores, show that the VM runs nowhere else; see deferral.
 
 const (
-	// DeferStartsFor is how long a deferred start waits for a master. The VM may be what the cluster needs to elect
-	// one, and would have started on plain libvirt (P12).
-	DeferStartsFor = 2 * time.Minute
-	deferredEvery  = time.Second
+	deferredEvery = time.Second
 	// deferredStartTimeout is as long as an ordered start may take.
 	deferredStartTimeout = time.Minute
 )
@@ -70,25 +68,79 @@ func (df *Definitions) gateRecorded(ctx context.Context, w instructions) {
 
 // RunDeferredStarts starts the VMs that the boot gate has kept libvirt from starting. It returns when none is left.
 func (df *Definitions) RunDeferredStarts(ctx context.Context) {
+	stores := detect.NewStoreReader(df.d.Config.Current())
+	deferrals := map[haven.VMID]*deferral{}
 	for began := time.Now(); ; {
 		deferred, err := df.takeovers.deferred(ctx)
-		if err != nil || len(deferred) == 0 {
+		if err != nil {
 			return
 		}
-		for _, id := range slices.Sorted(maps.Keys(deferred)) {
-			confirmed := slices.ContainsFunc(df.recordedVMs(), func(vm peer.RecordedVM) bool { return vm.VM == id })
-			waited := time.Since(began) >= DeferStartsFor && !df.ProtectedHere()(id)
-			if confirmed || waited {
-				df.startDeferred(ctx, id, deferred[id])
+		maps.DeleteFunc(deferrals, func(id haven.VMID, _ *deferral) bool { return !deferred[id].Deferred })
+		for id := range deferred {
+			if deferrals[id] == nil {
+				deferrals[id] = &deferral{vm: id, host: df.d.Host, boot: df.d.Boot, began: began}
 			}
 		}
-		if !sleep.For(ctx, deferredEvery) {
+		df.stepDeferrals(ctx, stores, deferrals, deferred)
+		if len(deferred) == 0 || !sleep.For(ctx, deferredEvery) {
 			return
 		}
 	}
 }
 
-// startDeferred restores a VM's autostart, and starts the VM through the start guard. Like libvirt, it tries that once.
+// stepDeferrals makes the starts that are allowed now, and announces those that are next.
+func (df *Definitions) stepDeferrals(ctx context.Context, stores *detect.StoreReader, deferrals map[haven.VMID]*deferral, records map[haven.VMID]AutostartRecord) {
+	var announced []haven.VMID
+	in := df.readStores(stores)
+	for _, id := range slices.Sorted(maps.Keys(deferrals)) {
+		d, was := deferrals[id], records[id]
+		in.Answer, in.EndedBoots = df.answerAbout(id), was.EndedBoots
+		inv, _, _, _ := df.d.Inventory.Get()
+		switch {
+		case inv.Has(id) == haven.Yes: // Its user has started it, and it must stay off when they stop it.
+			_, _ = df.endDeferredStart(ctx, id, was, true) // The next step repeats it.
+		case d.step(time.Now(), in):
+			df.startDeferred(ctx, id, was)
+			in = df.readStores(stores) // A start takes time.
+		case d.waitsFor.kind != noObstacle && !d.announced() && time.Since(d.began) >= DeferStartsFor:
+			df.d.Throttle.Warn(ctx, df.d.Log, "deferred/"+string(id),
+				"an unprotected VM that starts with its host waits for a master", "vm", was.Name, "why", d.waitsFor.String())
+		}
+		if d.announced() {
+			announced = append(announced, id)
+		}
+	}
+	df.announced.Store(&announced)
+}
+
+func (df *Definitions) readStores(stores *detect.StoreReader) deferralInput {
+	cfg := df.d.Config.Current()
+	hosts := stores.Read(time.Now(), cfg, df.d.Heartbeats.Snapshots(), df.d.Hosts.Hypervisors())
+	return deferralInput{Storeless: cfg.ExpectedStores() == 0, Hosts: hosts}
+}
+
+func (df *Definitions) answerAbout(id haven.VMID) masterAnswer {
+	switch at := df.instructedAt.Load(); {
+	case df.ProtectedHere()(id):
+		return notOursToStart
+	case slices.ContainsFunc(df.recordedVMs(), func(vm peer.RecordedVM) bool { return vm.VM == id }):
+		return stillOurs
+	case at != nil && time.Since(*at) <= instructionsTTL:
+		return notRecorded
+	}
+	return noAnswer
+}
+
+// AnnouncedStarts returns the VMs that this host is about to start without a master. Its heartbeats must list them. A VM
+// leaves the list only after the inventory has it. The caller must not change the result.
+func (df *Definitions) AnnouncedStarts() []haven.VMID {
+	if announced := df.announced.Load(); announced != nil {
+		return *announced
+	}
+	return nil
+}
+
+// startDeferred starts a VM through the start guard. Like libvirt, it tries that once.
 func (df *Definitions) startDeferred(ctx context.Context, id haven.VMID, was AutostartRecord) {
 	ctx, cancel := context.WithTimeout(ctx, deferredStartTimeout)
 	defer cancel()
@@ -96,40 +148,58 @@ func (df *Definitions) startDeferred(ctx context.Context, id haven.VMID, was Aut
 	if !inv.Complete {
 		return
 	}
+	df.deferredStart.Store(&id)
+	defer df.deferredStart.Store(nil)
 	_, listed := inv.Find(id)
-	if listed && was.Autostart {
-		if err := df.d.Hypervisor.SetAutostart(ctx, id, true); err != nil {
-			df.d.Throttle.Warn(ctx, df.d.Log, "give-back/"+string(id), "cannot restore autostart of an unprotected VM", "vm", was.Name, "error", err)
-			return
-		}
-	}
 	// This comes first, so that the VM is not started again after its user has stopped it.
-	if err := df.takeovers.endDeferral(ctx, id); err != nil {
-		df.d.Log.Warn("cannot save that an unprotected VM was started", "vm", was.Name, "error", err)
-	}
-	if !listed || inv.Has(id) != haven.No {
+	ended, _ := df.endDeferredStart(ctx, id, was, listed) // After an error, the next step tries again.
+	if !ended || !listed || inv.Has(id) != haven.No {
 		return
 	}
-	if err := df.d.Hypervisor.StartDefined(ctx, id); err != nil {
+	err := df.d.Hypervisor.StartDefined(ctx, id)
+	df.d.Inventory.Refresh(ctx)
+	if err != nil {
 		df.d.Log.Error("cannot start an unprotected VM that starts with its host", "vm", was.Name, "error", err)
 		return
 	}
 	df.d.Log.Info("started an unprotected VM that starts with its host", "vm", was.Name)
 }
 
-// addRecorded adds a record for each VM that may run elsewhere and has none.
+// endDeferredStart gives a VM's autostart back to libvirt, if the VM is defined. ended is true for only one caller.
+func (df *Definitions) endDeferredStart(ctx context.Context, id haven.VMID, was AutostartRecord, defined bool) (ended bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, DefinitionTimeout)
+	defer cancel()
+	if defined && was.Autostart {
+		err = df.d.Hypervisor.SetAutostart(ctx, id, true)
+	}
+	if err == nil {
+		ended, err = df.takeovers.endDeferral(ctx, id)
+	}
+	if err != nil {
+		df.d.Throttle.Warn(ctx, df.d.Log, "give-back/"+string(id), "cannot restore autostart of an unprotected VM", "vm", was.Name, "error", err)
+	}
+	return ended, err
+}
+
+// addRecorded adds or updates the record of each VM that may run elsewhere, unless Haven has taken over its autostart.
 func (t *takeovers) addRecorded(ctx context.Context, recorded []peer.RecordedVM) error {
 	return t.locked(ctx, func() error {
-		added := map[haven.VMID]AutostartRecord{}
+		changed := map[haven.VMID]AutostartRecord{}
 		for _, vm := range recorded {
-			if _, known := t.all[vm.VM]; vm.MayRunElsewhere && !known {
-				added[vm.VM] = AutostartRecord{Name: vm.Name, Here: true, Recorded: true}
+			was, known := t.all[vm.VM]
+			switch {
+			case !vm.MayRunElsewhere:
+			case !known:
+				changed[vm.VM] = AutostartRecord{Name: vm.Name, Here: true, Recorded: true, EndedBoots: vm.EndedBoots}
+			case was.Recorded && was.EndedBoots != vm.EndedBoots:
+				was.EndedBoots = vm.EndedBoots
+				changed[vm.VM] = was
 			}
 		}
-		if len(added) == 0 {
+		if len(changed) == 0 {
 			return nil
 		}
-		return t.save(func(all map[haven.VMID]AutostartRecord) { maps.Copy(all, added) })
+		return t.save(func(all map[haven.VMID]AutostartRecord) { maps.Copy(all, changed) })
 	})
 }
 
@@ -143,14 +213,18 @@ func (t *takeovers) deferred(ctx context.Context) (all map[haven.VMID]AutostartR
 	return all, err
 }
 
-// endDeferral records that libvirt has a VM's autostart back. If that cannot be saved, it still holds for this agent.
-func (t *takeovers) endDeferral(ctx context.Context, id haven.VMID) error {
-	return t.locked(ctx, func() error {
+// endDeferral records that libvirt has a VM's autostart back, and reports whether its start was still deferred. If that
+// cannot be saved, it still holds for this agent.
+func (t *takeovers) endDeferral(ctx context.Context, id haven.VMID) (ended bool, err error) {
+	err = t.locked(ctx, func() error {
 		was := t.all[id]
 		if !was.Deferred {
 			return nil
 		}
-		t.all[id] = AutostartRecord{Name: was.Name, Here: true, Recorded: true}
+		ended = true
+		was.Deferred, was.Autostart = false, false
+		t.all[id] = was
 		return t.store.Save(maps.Clone(t.all))
 	})
+	return ended, err
 }

@@ -19,6 +19,12 @@ func TestBootGateListsOnlyRecordedVMsThatMayRunElsewhere(t *testing.T) {
 		t.Fatalf("saved %+v", store.all)
 	}
 
+	recorded[0].EndedBoots = peer.EndedBoots{"dead-1"}
+	must.NoError(t, k.addRecorded(t.Context(), recorded))
+	if was := store.all[vm1]; was.EndedBoots != recorded[0].EndedBoots {
+		t.Errorf("saved %+v after a takeover", was)
+	}
+
 	now := time.Now()
 	freedAfter := func(recorded []peer.RecordedVM) (free map[haven.VMID]AutostartRecord) {
 		for range 15 {
@@ -44,8 +50,10 @@ func TestDeferredStartEndsWhenTheVMHasMoved(t *testing.T) {
 	if left := must.Value(k.deferred(t.Context()))(t); len(left) != 1 || left[vm2] != deferred {
 		t.Errorf("still deferred: %+v", left)
 	}
-	must.NoError(t, k.endDeferral(t.Context(), vm1))
-	must.NoError(t, k.endDeferral(t.Context(), vm2))
+	mayStart := func(id haven.VMID) bool { return must.Value(k.endDeferral(t.Context(), id))(t) }
+	if moved, stayed, again := mayStart(vm1), mayStart(vm2), mayStart(vm2); moved || !stayed || again {
+		t.Errorf("may start: the VM that has moved %t, the other %t, and again %t", moved, stayed, again)
+	}
 	if moved := store.all[vm1]; !moved.Protected() || moved.Here {
 		t.Errorf("the VM that has moved has the record %+v", moved)
 	}

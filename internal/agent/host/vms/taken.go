@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
@@ -32,6 +33,8 @@ type AutostartRecord struct {
 	// Deferred is set once the boot gate has kept such a VM from starting, until the agent starts it. Only then
 	// can its Autostart be set.
 	Deferred bool `json:"deferred,omitempty"`
+	// EndedBoots is set if such a VM was taken over from hosts that were still off in the master's last instructions.
+	EndedBoots peer.EndedBoots `json:"ended_boots,omitzero"`
 }
 
 // Protected reports whether Haven starts the VM, so that libvirt must not.

@@ -12,7 +12,6 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
-	"github.com/haven-ha/haven/internal/agent/core/inventory"
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/watch/detect/isolation"
@@ -169,6 +168,6 @@ func New(d Deps) *Parts {
 	p.Loop.grace.inMaintenance = map[haven.HostID]bool{}
 	p.Loop.snapshotRequests = make(chan chan Snapshot)
 	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.
-	p.Loop.lists = newHeartbeatLists(max(inventory.MaxAge, 2*d.Config.Current().Heartbeat.Interval))
+	p.Loop.lists = newHeartbeatLists(maxListAge(d.Config.Current()))
 	return p
 }

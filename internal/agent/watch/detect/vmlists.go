@@ -69,7 +69,7 @@ func heartbeatOf(now time.Time, key recordKey, v *storagebeat.View) knowledge.He
 		VMs: v.Heartbeat.VMs, Complete: v.Heartbeat.Complete, Truncated: !v.Heartbeat.Complete && len(v.Heartbeat.VMs) >= storagebeat.MaxVMs,
 		Listed: knowledge.Span{Latest: firstRead.Add(v.Took)}, Uptime: v.Heartbeat.Disks.Uptime, Advancing: v.Moving == haven.Yes,
 		MayDepart: v.Heartbeat.MayDepart, StoppingForIsolation: byAgent && v.Heartbeat.Releasing,
-		Final: byAgent && v.Whole && v.Left == haven.LeaveShutdown,
+		SeesMaster: v.Heartbeat.Master != "", Final: byAgent && v.Whole && v.Left == haven.LeaveShutdown,
 	}
 	if v.Moving != haven.Unknown && !v.Undated {
 		b.AppearedAt = firstRead
