@@ -164,6 +164,12 @@ func hostRefusal(err error) string {
 	return ""
 }
 
+// refusedAsBusy reports whether a host has refused a call that is worth repeating.
+func refusedAsBusy(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && e.Type == client.ProblemBusy
+}
+
 // hostError describes the result of a call that makes the VM's host start or stop it.
 func (op *vmOperation) hostError(err error) error {
 	switch {
@@ -283,7 +289,7 @@ func (op *vmOperation) startInPlace(ctx context.Context) error {
 		return err
 	}
 	_, err = op.sv.d.Peers.StartDefined.Call(ctx, op.Host, op.stoppedRequest(d.Boot))
-	if e, ok := errors.AsType[*client.Error](err); ok && e.Type == client.ProblemBusy {
+	if refusedAsBusy(err) {
 		return op.markIfBusy(op.hostError(err))
 	}
 	return op.hostError(err)
@@ -349,7 +355,10 @@ func (op *vmOperation) keepOff(ctx context.Context) error {
 		cancels, err = recovery.CheckStaysOff(s, in, cfg, op.Host, op.VM)
 		return err
 	})
-	if err == nil && cancels && op.record != nil {
+	if err == nil && op.record == nil {
+		return op.cancelDeferredStart(ctx)
+	}
+	if err == nil && cancels {
 		err = op.Commit(ctx, op.stopCommand())
 	}
 	return op.unlessRestarted(err)

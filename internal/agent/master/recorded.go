@@ -116,3 +116,16 @@ func (op *vmOperation) stateFor(s *ledger.State) *ledger.State {
 	}
 	return s
 }
+
+// cancelDeferredStart keeps the host of an unprotected VM that is shut off from starting it because it has just booted.
+func (op *vmOperation) cancelDeferredStart(ctx context.Context) error {
+	if !op.info.Persistent || op.info.Manager != "" || op.sv.d.Ledger.Level() < ledger.RecordedLevel {
+		return nil
+	}
+	q := peer.ShutDownRequest{VM: op.VM, Boot: op.inventory.Boot, Term: op.term.Term, StayOff: true, CancelOnly: true}
+	_, err := op.sv.d.Peers.ShutDown.Call(ctx, op.Host, q)
+	if refusedAsBusy(err) {
+		return op.awaitStart()
+	}
+	return op.hostError(err)
+}

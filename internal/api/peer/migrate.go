@@ -51,4 +51,6 @@ type ShutDownRequest struct {
 	Resume bool `json:"resume,omitempty"`
 	// StayOff says that an operator asks, so that the stop counts as one by the VM's user.
 	StayOff bool `json:"stay_off,omitempty"`
+	// CancelOnly says that the VM was shut off, and that only its deferred start is to be cancelled, if it has one.
+	CancelOnly bool `json:"cancel_only,omitempty"`
 }

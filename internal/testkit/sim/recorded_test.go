@@ -290,3 +290,40 @@ func TestDeferredStartWithoutAMaster(t *testing.T) {
 		},
 	})
 }
+
+func TestDeferredStartIsCancelled(t *testing.T) {
+	keepsAutostart := func(l lifecycle) {
+		if !l.infoOn(l.h).Autostart {
+			l.Broken("its autostart is lost")
+		}
+	}
+	playLifecycles(t, map[string]func(lifecycle){
+		"by an operator": func(l lifecycle) {
+			l.unprotectWithTemplate()
+			l.h.PowerOff(false)
+			l.h.Machine.Down(true)
+			l.h.PowerOn()
+			l.Sleep(time.Minute)
+			l.h.Machine.Down(false)
+			l.expect("haven vm shutdown {vm}", cli.ExitOK)
+			l.Sleep(vms.DeferStartsFor)
+			l.staysOff()
+			keepsAutostart(l)
+		},
+		"by a user who starts and stops it": func(l lifecycle) {
+			l.unprotectWithTemplate()
+			l.cutAllPower()
+			l.h.PowerOn()
+			l.Sleep(time.Minute)
+			l.h.Machine.UserStartDefined(l.vm())
+			l.Sleep(10 * time.Second)
+			l.h.Machine.UserStop(l.vm(), false)
+			for _, h := range l.Hosts() {
+				h.PowerOn()
+			}
+			l.Sleep(vms.DeferStartsFor + time.Minute)
+			l.wantStarts(2)
+			keepsAutostart(l)
+		},
+	})
+}

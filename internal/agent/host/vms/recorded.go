@@ -165,6 +165,23 @@ func (df *Definitions) startDeferred(ctx context.Context, id haven.VMID, was Aut
 	df.d.Log.Info("started an unprotected VM that starts with its host", "vm", was.Name)
 }
 
+// cancelDeferredStart keeps a VM off until this host's next boot. It refuses if the start has begun.
+func (df *Definitions) cancelDeferredStart(ctx context.Context, id haven.VMID) error {
+	deferred, err := df.takeovers.deferred(ctx)
+	if was := deferred[id]; was.Deferred {
+		_, err = df.endDeferredStart(ctx, id, was, true)
+	}
+	if err != nil {
+		return err
+	}
+	// The order matters: a start is marked before it ends its deferral, and until the inventory has the VM.
+	starting := df.deferredStart.Load()
+	if (starting != nil && *starting == id) || df.d.Inventory.Refresh(ctx).Has(id) != haven.No {
+		return refuseAsBusy("the VM may be starting there")
+	}
+	return nil
+}
+
 // endDeferredStart gives a VM's autostart back to libvirt, if the VM is defined. ended is true for only one caller.
 func (df *Definitions) endDeferredStart(ctx context.Context, id haven.VMID, was AutostartRecord, defined bool) (ended bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, DefinitionTimeout)

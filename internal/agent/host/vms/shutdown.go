@@ -50,6 +50,9 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 	}
 	ctx, cancel := context.WithTimeout(ctx, StopTimeout)
 	defer cancel()
+	if q.CancelOnly {
+		return peer.StopAnswer{}, rs.definitions.cancelDeferredStart(ctx, q.VM)
+	}
 	inv := rs.d.Inventory.Refresh(ctx)
 	if inv.Has(q.VM) == haven.No {
 		if !slices.Contains(rs.d.Executor.Released(), q.VM) {

@@ -38,15 +38,20 @@ func (st *StoppedVMs) check(ctx context.Context, from haven.HostID, q peer.Stopp
 	inv := st.d.Inventory.Refresh(ctx)
 	switch {
 	case !inv.Complete:
-		err := api.Refused("libvirt does not list its VMs: %s", inv.Why)
-		if e, ok := errors.AsType[*client.Error](err); ok {
-			e.Type = client.ProblemBusy // The master knows whether other starts are the cause.
-		}
-		return inv, err
+		return inv, refuseAsBusy("libvirt does not list its VMs: %s", inv.Why) // The master knows whether other starts are the cause.
 	case inv.Has(q.VM) != haven.No || st.definitions.orderPending(q.VM):
 		return inv, api.Refused("the VM is running or starting there")
 	}
 	return inv, st.definitions.refuseManaged(q.VM)
+}
+
+// refuseAsBusy returns a refusal that has changed nothing, and may end once this host has started its VMs.
+func refuseAsBusy(format string, args ...any) error {
+	err := api.Refused(format, args...)
+	if e, ok := errors.AsType[*client.Error](err); ok {
+		e.Type = client.ProblemBusy
+	}
+	return err
 }
 
 // ServeStart does what "virsh start" does, so libvirt's hook asks the start guard.
