@@ -50,12 +50,14 @@ type SetOverride struct {
 
 // UnprotectVM ends a VM's protection. So that the definition is not lost, Host has confirmed that it
 // has the same one as the ledger. Host is the owner, or any host if the VM has no owner.
-// A tracked VM becomes a recorded one.
+// A tracked VM becomes a recorded one, and so does a protected one with Record.
 type UnprotectVM struct {
 	VM    haven.VMID   `json:"vm"`
 	Epoch haven.Epoch  `json:"epoch"`
 	Host  haven.HostID `json:"host"`
 	Boot  haven.BootID `json:"boot"`
+	// Record is set if Host's definition is persistent.
+	Record bool `json:"record,omitempty" level:"8"`
 }
 
 func (SetOverride) kind() string { return "set-wish" }
@@ -139,8 +141,8 @@ func (c UnprotectVM) apply(s *State, _ Position) error {
 	}
 	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, vm.Epoch)
 	delete(s.VMs, c.VM)
-	if vm.Unprotected {
-		s.keepAsRecorded(vm)
+	if vm.Unprotected || c.Record {
+		s.keepAsRecorded(vm, c.Record)
 	}
 	return nil
 }

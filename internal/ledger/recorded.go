@@ -135,9 +135,9 @@ func (s *State) takeOverRecorded(vm *VM) {
 	s.dropRecorded(vm.ID)
 }
 
-// keepAsRecorded makes a recorded VM of a tracked one that leaves State.VMs. It has no OwnerState until its
-// host's definition is read again.
-func (s *State) keepAsRecorded(vm *VM) {
+// keepAsRecorded makes a recorded VM of one that leaves State.VMs. Unless a host has confirmed the definition, it has no
+// OwnerState until that is read again.
+func (s *State) keepAsRecorded(vm *VM, confirmed bool) {
 	if s.Level < RecordedLevel || len(s.Recorded) >= MaxVMs || s.Hosts[vm.Owner] == nil {
 		return
 	}
@@ -148,25 +148,36 @@ func (s *State) keepAsRecorded(vm *VM) {
 		Owner: vm.Owner, OwnerBoot: vm.OwnerBoot, LastHost: vm.Owner,
 		LeftoverDefinitionHosts: vm.LeftoverDefinitionHosts, Baseline: vm.Baseline,
 	}
+	if confirmed {
+		kept.OwnerState = s.Hosts[vm.Owner].State
+	}
 	if vm.LastHost == vm.Owner {
 		kept.Firmware = vm.Firmware
+	}
+	if !s.hasRoomForFirmware(kept, kept.Firmware) && !vm.Unprotected {
+		kept.Firmware = FirmwareCopy{Problem: noFirmwareRoom}
 	}
 	s.addRecorded(kept)
 }
 
 // saveRecordedFirmware stores a recorded VM's firmware state, or marks its copy as outdated. It keeps no history.
 func (s *State) saveRecordedFirmware(vm *VM, next FirmwareCopy) {
+	if next.Current() && s.hasRoomForFirmware(vm, next) {
+		vm.Firmware = next
+		return
+	}
+	vm.Firmware.Digest, vm.Firmware.Problem = "", cmp.Or(next.Problem, noFirmwareRoom)
+}
+
+// hasRoomForFirmware reports whether a recorded VM can have a firmware copy within MaxRecordedFirmware.
+func (s *State) hasRoomForFirmware(vm *VM, next FirmwareCopy) bool {
 	total := len(next.Data)
 	for _, other := range s.Recorded {
 		if other != vm {
 			total += len(other.Firmware.Data)
 		}
 	}
-	if next.Current() && total <= MaxRecordedFirmware {
-		vm.Firmware = next
-		return
-	}
-	vm.Firmware.Digest, vm.Firmware.Problem = "", cmp.Or(next.Problem, noFirmwareRoom)
+	return total <= MaxRecordedFirmware
 }
 
 // MayRunElsewhere reports whether nothing in a VM's record ties it to its host.

@@ -52,6 +52,7 @@ func recordedHistory() (all []happened) {
 	stopped.Stopped = true
 	cmds := with(with(withRecorded(), lossOfA()...), startByOperator(), orderToB(), report(vm1, 2, "b", "b1", haven.OrderStarted))
 	cmds = with(cmds, UnprotectVM{VM: vm1, Epoch: 2, Host: "b", Boot: "b1"}, ClearStale{VM: vm1, Host: "a", Epoch: 2}, stopped)
+	cmds = with(cmds, protect(vm2, "c", "c1"), UnprotectVM{VM: vm2, Epoch: 3, Host: "c", Boot: "c1", Record: true})
 	for i, c := range with(cmds, DropRecordedVM{VM: vm1, Host: "b", DefinitionSHA: def("x").SHA}) {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
 	}

@@ -176,7 +176,10 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 			pr.wake(left)
 			return
 		}
-		pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: s.Hosts[host].Boot})
+		info, _ := pr.currentInventory(host).Find(vm.ID)
+		// A VM that may run outside the cluster must not become one that an operator can start (P1).
+		record := info.Persistent && info.DefinitionSHA == vm.Definition.SHA && !vm.MayRunUnseen()
+		pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: s.Hosts[host].Boot, Record: record})
 		text := vm.Name + " is no longer protected: restart.protect is opt-in, and the VM has not opted in"
 		if why == UnprotectedOperator {
 			text = vm.Name + " is no longer protected, at the request of " + s.Overrides[vm.ID].By

@@ -352,6 +352,34 @@ func TestHeartbeatOutdatesARecord(t *testing.T) {
 	}
 }
 
+func TestUnprotectedVMIsRecordedInTheSameCommit(t *testing.T) {
+	for name, tt := range map[string]struct {
+		then func(*recordingWorld, haven.VMID)
+		want haven.HostID
+	}{
+		"its host dies":         {func(w *recordingWorld, _ haven.VMID) { w.kill("a") }, "a"},
+		"its user undefines it": {func(w *recordingWorld, id haven.VMID) { delete(w.a.vms, id) }, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newRecordingWorld(t)
+			id := w.addVM("lab", w.a, 512)
+			w.mustApply(t, ledger.SetOverride{VM: id, Protect: ledger.ProtectYes, By: "op", At: w.now})
+			w.run(10 * time.Second)
+			if w.state.VMs[id] == nil {
+				t.Fatal("it is not protected")
+			}
+			w.mustApply(t, ledger.SetOverride{VM: id, Protect: ledger.ProtectNo, By: "op", At: w.now})
+			for _, c := range w.m.Step(w.state, w.input()).Commands {
+				w.mustApply(t, c)
+			}
+			w.wantOwner("at once", id, "a")
+			tt.then(w, id)
+			w.run(time.Minute)
+			w.wantOwner("later", id, tt.want)
+		})
+	}
+}
+
 func TestCheckStranded(t *testing.T) {
 	id := vmID("lab")
 	for name, tt := range map[string]struct {
