@@ -56,6 +56,8 @@ type CutOffMark struct {
 	Path   gueststatus.Path `json:"path"`
 	VM     haven.VMID       `json:"vm"`
 	VMName string           `json:"vm_name"`
+	// Since is when the guest was found to be cut off. Earlier traffic says nothing about a repair.
+	Since time.Time `json:"since"`
 }
 
 // ClearCutOffMarks ends a host's marks about one path, because traffic reaches a guest there, or no VM uses that network.
@@ -83,12 +85,13 @@ func (s *State) blame(vm *VM, cut *CutOff, at time.Time) {
 		return
 	}
 	vm.CutOffOn = keepLast(append(slices.Clone(vm.CutOffOn), Departure{Host: h.ID, At: at}), maxCutOffHosts)
-	ofPath := withoutMatches(h.CutOffMarks, func(m CutOffMark) bool { return m.Path != cut.Path })
-	isKnown := slices.ContainsFunc(ofPath, func(m CutOffMark) bool { return m.VM == vm.ID })
-	if !isKnown && len(ofPath) < maxMarksOfPath {
-		mark := CutOffMark{Path: cut.Path, VM: vm.ID, VMName: vm.Name}
-		h.CutOffMarks = keepLast(append(slices.Clone(h.CutOffMarks), mark), maxMarks)
+	marks := withoutMatches(h.CutOffMarks, func(m CutOffMark) bool { return m.VM == vm.ID && m.Path == cut.Path })
+	ofPath := withoutMatches(marks, func(m CutOffMark) bool { return m.Path != cut.Path })
+	if len(ofPath) >= maxMarksOfPath { // The newest mark has the time that counts.
+		marks = withoutMatches(marks, func(m CutOffMark) bool { return m.VM == ofPath[len(ofPath)-1].VM && m.Path == cut.Path })
 	}
+	mark := CutOffMark{Path: cut.Path, VM: vm.ID, VMName: vm.Name, Since: cut.Since}
+	h.CutOffMarks = keepLast(append(marks, mark), maxMarks)
 }
 
 // withdrawBlame undoes blame if a guest is just as cut off after its move. Marks that other guests have left stay.

@@ -258,7 +258,7 @@ func TestMarkedHostIsTheLastChoice(t *testing.T) {
 		"a request for any host waits":       {twoHosts, "move db any", "a"},
 		"a shutdown may use it":              {twoHosts, "on-shutdown a migrate; leaving a host-shutdown", "b"},
 		"a VM that ignores networks uses it": {twoHosts, `set db {"network_lost":"ignore"}; empty a migrate`, "b"},
-		"another guest shows the repair":     {twoHosts, "empty a migrate; run 5s; bridge b; client other on", "b"},
+		"another guest shows the repair":     {twoHosts, "empty a migrate; run 5s; bridge b; client other on; run 5m", "b"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newTrafficSite(t, tt.setUp)
@@ -284,11 +284,30 @@ func TestPlansSeeAMarkedHost(t *testing.T) {
 	if err := CheckMove(g.state, g.input(), g.cfg, g.web(), "b"); err != nil {
 		t.Errorf("a test of the repair: %v", err)
 	}
-	g.play("bridge b web; vm db b; client db on; run 10s; skip 72h")
+	g.play("bridge b web; vm db b; client db on; run 5m; skip 72h")
 	in := g.input()
 	balance := NewPlanningInput(g.state, in, g.cfg).Balance(g.state, in, g.cfg, 1)
 	if moves := vmrestart.Rebalance(balance).Moves; g.marked() != "" || len(moves) > 0 {
 		t.Errorf("marked: %q; a rebalance would do %+v", g.marked(), moves)
+	}
+}
+
+// A host goes on reporting a guest with long pauses as reached for five minutes after its last packet.
+func TestMarkEndsOnlyOnTrafficAfterTheFault(t *testing.T) {
+	const markB = "vm db b; client db on; run 20s; bridge b web; move web b; run 85s; "
+	for name, tt := range map[string]struct{ script, marked string }{
+		"the traffic may be older":           {"run 3m", "b"},
+		"it was older":                       {"run 3m; client db off; run 10m", "b"},
+		"it goes on":                         {"run 6m", ""},
+		"it reaches a guest that came later": {"bridge b; move web b; run 30s", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newTrafficSite(t, twoHosts)
+			g.play(markB + tt.script)
+			if g.marked() != tt.marked || !strings.HasPrefix(g.route(), "b a!") {
+				t.Errorf("web migrated to %q and marked %q, want %q", g.route(), g.marked(), tt.marked)
+			}
+		})
 	}
 }
 

@@ -284,19 +284,42 @@ func (mg *migrator) awaitsBaseline(s *ledger.State, vm *ledger.VM) bool {
 func (gv *guestVerifier) clearMarks(s *ledger.State) {
 	for _, id := range gv.hostIDs {
 		for _, mark := range markedPaths(s.Hosts[id]) {
-			if reachesAGuest(gv.in.Hosts[id], mark.Path) || !anyVMUses(s, mark.Path.Network) {
+			if gv.worksAgain(s, s.Hosts[id], mark.Path) || !anyVMUses(s, mark.Path.Network) {
 				gv.propose(ledger.ClearCutOffMarks{Host: id, Path: mark.Path})
 			}
 		}
 	}
 }
 
-// reachesAGuest reports whether a host reports now that traffic on a path reaches one of its guests.
-func reachesAGuest(view HostView, path gueststatus.Path) bool {
-	isOnPath := func(reached gueststatus.Path) bool { return includes(path, reached) }
+// worksAgain reports whether traffic on a path has reached a guest on a host since the last one was cut off there.
+func (gv *guestVerifier) worksAgain(s *ledger.State, h *ledger.Host, path gueststatus.Path) bool {
+	view, faultAt := gv.in.Hosts[h.ID], lastMarkedAt(h, path)
+	// A report does not date its traffic. That is newer than the fault if the fault is old, or the guest came after it.
+	if gv.now.Sub(faultAt).Abs() > gueststatus.MaxReachedAge() {
+		return reachesAGuest(view, path)
+	}
 	return view.Connected && slices.ContainsFunc(view.Guests, func(r gueststatus.Report) bool {
-		return r.Status.State != gueststatus.NotWorking && slices.ContainsFunc(r.Reached, isOnPath)
+		return isReached(r, path) && arrivedAfter(s.VMs[r.VM], r, faultAt)
 	})
+}
+
+// reachesAGuest reports whether a host reports now that traffic on a path has lately reached one of its guests.
+func reachesAGuest(view HostView, path gueststatus.Path) bool {
+	return view.Connected && slices.ContainsFunc(view.Guests, func(r gueststatus.Report) bool { return isReached(r, path) })
+}
+
+func isReached(report gueststatus.Report, path gueststatus.Path) bool {
+	isOnPath := func(reached gueststatus.Path) bool { return includes(path, reached) }
+	return report.Status.State != gueststatus.NotWorking && slices.ContainsFunc(report.Reached, isOnPath)
+}
+
+// arrivedAfter reports whether a report is about a run of a guest on its host that began after t. vm may be nil.
+func arrivedAfter(vm *ledger.VM, report gueststatus.Report, t time.Time) bool {
+	if vm == nil || report.Epoch != vm.Epoch {
+		return false
+	}
+	v := vm.CurrentVerification()
+	return v != nil && v.BegunAt.After(t)
 }
 
 // includes reports whether a path on which a guest was cut off includes another. One without a family has both.

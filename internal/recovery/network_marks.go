@@ -91,6 +91,16 @@ func markedPaths(h *ledger.Host) (first []ledger.CutOffMark) {
 	return first
 }
 
+// lastMarkedAt returns when a host last cut a guest off from a path, according to its marks.
+func lastMarkedAt(h *ledger.Host, path gueststatus.Path) (at time.Time) {
+	for _, mark := range h.CutOffMarks {
+		if mark.Path == path {
+			at = later(at, mark.Since)
+		}
+	}
+	return at
+}
+
 // guestToTestWith returns a VM on another host that has traffic on the path of a mark, or nil. It prefers the VM that
 // left the mark.
 func guestToTestWith(s *ledger.State, host haven.HostID, mark ledger.CutOffMark) (found *ledger.VM) {

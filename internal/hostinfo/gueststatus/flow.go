@@ -27,6 +27,9 @@ const (
 // patience returns how long a flow with the given gap may be silent.
 func patience(gap time.Duration) time.Duration { return max(minPatience, 3*gap) }
 
+// MaxReachedAge returns how old the traffic behind an entry of Report.Reached can be.
+func MaxReachedAge() time.Duration { return patience(gapClasses()[classCount-1]) + SampleInterval }
+
 // flow follows the unicast IP of one family that reaches one interface. Its durations count only watched time.
 type flow struct {
 	// inUse is set while it belongs in the baseline. gap and senders.main are valid once it has been set.
