@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/operator/rolling"
 	"github.com/haven-ha/haven/internal/agent/operator/telemetry"
 	"github.com/haven-ha/haven/internal/agent/operator/views"
+	"github.com/haven-ha/haven/internal/client"
 )
 
 func (a *Agent) newDiagnose() *diagnose.Doctor {
@@ -23,6 +24,7 @@ func (a *Agent) newDiagnose() *diagnose.Doctor {
 		Consensus: a.consensus, Definitions: a.vms.Definitions, Guard: a.guard,
 		Heartbeats: a.heartbeat, Planner: a.planner, Power: a.power,
 		SelfCheck: a.detect.SelfCheck, SelfFence: a.selffence, Settings: a.settings,
+		FailingGuests: func() []client.VM { return a.views.FailingGuests() },
 	})
 }
 

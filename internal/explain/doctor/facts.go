@@ -275,4 +275,6 @@ type Cluster struct {
 	Capacity *client.Capacity `json:"capacity,omitempty"`
 	// Readiness is nil if the master did not report it.
 	Readiness *client.Readiness `json:"readiness,omitempty"`
+	// FailingGuests are the VMs whose guests do not work, according to the master.
+	FailingGuests []client.VM `json:"failing_guests,omitempty"`
 }

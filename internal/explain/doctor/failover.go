@@ -9,6 +9,7 @@ import (
 // checkFailover reports what VMs need and other hosts lack, as the master found it.
 func checkFailover(b *reportBuilder, s *Collected) {
 	checkReadiness(b, s)
+	checkGuests(b, s)
 	c := s.Cluster.Capacity
 	if c == nil {
 		return

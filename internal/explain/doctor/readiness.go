@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
@@ -66,6 +67,14 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 	}
 	if r.State == client.ReadinessReady {
 		b.ok("", "the protected VMs of any host that hangs would be restarted")
+	}
+}
+
+// checkGuests repeats the master's list of guests that do not work, for which 'haven status --check' fails too.
+func checkGuests(b *reportBuilder, s *Collected) {
+	for _, vm := range s.Cluster.FailingGuests {
+		b.fail(vm.Owner, "VM "+vm.Name+" does not work: "+vm.Guest.Detail,
+			"Its users may not be able to reach it.", "For the next step, run: haven explain "+plain.ShellQuote(vm.Name))
 	}
 }
 

@@ -18,6 +18,19 @@ func TestBlockingReadinessFailsTheExamination(t *testing.T) {
 	}
 }
 
+func TestGuestThatDoesNotWorkFailsTheExamination(t *testing.T) {
+	s := healthy()
+	guest := &client.GuestStatus{State: client.GuestNotWorking, Detail: "it keeps resetting"}
+	s.Cluster.FailingGuests = []client.VM{{Name: "my db", Owner: s.Facts[0].Host, Guest: guest}}
+	findings := Examine(*s).Findings
+	if !slices.ContainsFunc(findings, func(f Finding) bool {
+		named := f.Found == "VM my db does not work: it keeps resetting" && strings.HasSuffix(f.Advice, "haven explain 'my db'")
+		return named && f.Weight == Fail && slices.Contains(f.Hosts, s.Facts[0].Host)
+	}) {
+		t.Errorf("got %+v", findings)
+	}
+}
+
 func TestDoctorFailsLikeTheCheckAndNamesTheFix(t *testing.T) {
 	for level, want := range map[client.ProblemLevel]Weight{client.LevelBlocking: Fail, client.LevelWarning: Warn} {
 		s := healthy()

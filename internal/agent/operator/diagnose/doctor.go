@@ -60,7 +60,7 @@ func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Colle
 	s := doctor.Collected{By: dr.d.Host, Now: time.Now(), Cluster: dr.clusterFacts()}
 	var wg sync.WaitGroup
 	wg.Go(func() { s.Cluster.Capacity = dr.askCapacity(ctx, s.Cluster.Master) })
-	wg.Go(func() { s.Cluster.Readiness = dr.askReadiness(ctx, s.Cluster.Master) })
+	wg.Go(func() { dr.addStatus(ctx, &s.Cluster) })
 	wg.Go(func() { s.Devices = dr.deviceFacts(ctx, hosts) })
 	facts, why, clocks := make([]doctor.Facts, len(hosts)), make([]error, len(hosts)), make([]*doctor.Offset, len(hosts))
 	for i, id := range hosts {
@@ -142,19 +142,24 @@ func (dr *Doctor) askCapacity(ctx context.Context, master haven.HostID) *client.
 	return &v
 }
 
-// askReadiness returns the master's readiness report, or nil if it is unavailable.
-func (dr *Doctor) askReadiness(ctx context.Context, master haven.HostID) *client.Readiness {
+// addStatus adds the master's readiness report and its failing guests, as far as they are available.
+func (dr *Doctor) addStatus(ctx context.Context, c *doctor.Cluster) {
 	if dr.d.Consensus.IsMaster() {
-		r := dr.d.Planner.Readiness()
-		return &r
+		c.Readiness = new(dr.d.Planner.Readiness())
+		c.FailingGuests = dr.d.FailingGuests()
+		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 	defer cancel()
 	var st client.Status
-	if master == "" || dr.d.Client.Get(ctx, master, "/v1/status", &st) != nil {
-		return nil
+	if c.Master == "" || dr.d.Client.Get(ctx, c.Master, "/v1/status", &st) != nil {
+		return
 	}
-	return st.Readiness
+	c.Readiness = st.Readiness
+	var all []client.VM
+	if st.VMsNotWorking > 0 && dr.d.Client.Get(ctx, c.Master, "/v1/vms", &all) == nil {
+		c.FailingGuests = slices.DeleteFunc(all, func(vm client.VM) bool { return !vm.Guest.Fails() })
+	}
 }
 
 // deviceFacts returns the latest test results of the hosts' fence devices. Devices that are

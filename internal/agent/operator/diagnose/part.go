@@ -45,6 +45,9 @@ type Deps struct {
 	SelfCheck   *detect.SelfCheck
 	SelfFence   *selffence.Guard
 	Settings    *settings.Store
+
+	// FailingGuests comes from a part that is built later. Only the master knows any.
+	FailingGuests func() []client.VM
 }
 
 // Doctor examines hosts and the cluster.

@@ -32,6 +32,13 @@ func (vw *Views) EachGuest(visit func(recovery.Guest)) {
 	})
 }
 
+// FailingGuests returns short views of the VMs whose guests do not work. Only the master knows any.
+func (vw *Views) FailingGuests() (all []client.VM) {
+	in, cfg := vw.guestInput(), vw.d.Master.RecoveryConfig()
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { all = failingGuestViews(s, in, &cfg, time.Now()) })
+	return all
+}
+
 // addGuests adds the status of their guests to the views of VMs. in is nil without a master.
 func addGuests(all []client.VM, s *ledger.State, in *recovery.Input, cfg *recovery.Config) {
 	for i := range all {
