@@ -8,11 +8,21 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-func (c ProtectVM) apply(s *State, _ Position) error {
+func (c ReportedVM) checkReport(s *State) error {
 	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {
 		return err
 	}
-	if err := checkDefinition(c.VM, c.Definition, c.Facts); err != nil {
+	return checkDefinition(c.VM, c.Definition, c.Facts)
+}
+
+func (c ReportedVM) copyDefinitionTo(vm *VM) {
+	vm.Name = c.Name
+	vm.MemoryMiB, vm.VCPUs = c.MemoryMiB, c.VCPUs
+	vm.Definition, vm.Facts = c.Definition, c.Facts
+}
+
+func (c ProtectVM) apply(s *State, _ Position) error {
+	if err := c.checkReport(s); err != nil {
 		return err
 	}
 	if c.Unprotected && !s.canTrackUnprotected() {
@@ -43,7 +53,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 	if vm.Phase != PhaseOwned || vm.Owner != c.Host || vm.OwnerBoot != c.Boot {
 		return reject("VM %s is not owned by host %s in boot %s", c.VM, c.Host, c.Boot)
 	}
-	vm.Name, vm.MemoryMiB, vm.VCPUs, vm.Definition, vm.Facts = c.Name, c.MemoryMiB, c.VCPUs, c.Definition, c.Facts
+	c.copyDefinitionTo(vm)
 	vm.Unprotected = vm.Unprotected && c.Unprotected
 	s.recordFactsRead(vm)
 	s.recordDefinitionFetched(vm)

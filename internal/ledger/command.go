@@ -75,9 +75,8 @@ type SetArmed struct {
 	At     time.Time `json:"at"`
 }
 
-// ProtectVM protects a VM, or records its changed definition. The owner must have reported the VM in
-// its current boot.
-type ProtectVM struct {
+// ReportedVM is the definition of a VM that a host has reported in its current boot.
+type ReportedVM struct {
 	VM         haven.VMID   `json:"vm"`
 	Name       string       `json:"name"`
 	Host       haven.HostID `json:"host"`
@@ -87,8 +86,13 @@ type ProtectVM struct {
 	Definition Definition   `json:"definition"`
 	// Facts are derived from the definition.
 	Facts haven.VMFacts `json:"facts,omitzero"`
-	// Autostart is set if the VM had autostart in libvirt before Haven took that over.
+	// Autostart is libvirt's flag, as it was before Haven took it over, if Haven has.
 	Autostart bool `json:"autostart,omitempty"`
+}
+
+// ProtectVM protects a VM, or records its changed definition. The host must be its owner.
+type ProtectVM struct {
+	ReportedVM
 	// Unprotected tracks the VM without protecting it; see [VM.Unprotected]. A protected VM stays protected.
 	Unprotected bool `json:"passenger,omitempty" level:"2"`
 	// Stopped says that a VM which the ledger does not have yet is shut off.

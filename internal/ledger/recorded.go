@@ -19,17 +19,8 @@ const MaxRecordedFirmware = 16 << 20
 
 // RecordVM stores the definition that a host has of an unprotected VM. It does nothing for a VM in State.VMs.
 type RecordVM struct {
-	VM         haven.VMID    `json:"vm"`
-	Name       string        `json:"name"`
-	Host       haven.HostID  `json:"host"`
-	Boot       haven.BootID  `json:"boot"`
-	MemoryMiB  uint64        `json:"memory_mib"`
-	VCPUs      int           `json:"vcpus"`
-	Definition Definition    `json:"definition"`
-	Facts      haven.VMFacts `json:"facts,omitzero"`
-	// Autostart is libvirt's flag, which stays in force.
-	Autostart bool `json:"autostart,omitempty"`
-	Stopped   bool `json:"stopped,omitempty"`
+	ReportedVM
+	Stopped bool `json:"stopped,omitempty"`
 }
 
 // DropRecordedVM forgets a recorded VM, unless its record has changed since the decision.
@@ -49,10 +40,7 @@ func (c RecordVM) apply(s *State, _ Position) error {
 	if s.VMs[c.VM] != nil {
 		return nil
 	}
-	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {
-		return err
-	}
-	if err := checkDefinition(c.VM, c.Definition, c.Facts); err != nil {
+	if err := c.checkReport(s); err != nil {
 		return err
 	}
 	vm := s.Recorded[c.VM]
@@ -69,9 +57,7 @@ func (c RecordVM) apply(s *State, _ Position) error {
 	if c.Stopped || vm.OwnerBoot != c.Boot {
 		vm.forgetFlows()
 	}
-	vm.Name = c.Name
-	vm.MemoryMiB, vm.VCPUs = c.MemoryMiB, c.VCPUs
-	vm.Definition, vm.Facts = c.Definition, c.Facts
+	c.copyDefinitionTo(vm)
 	vm.Owner, vm.OwnerBoot = c.Host, c.Boot
 	vm.OwnerState = s.Hosts[c.Host].State
 	vm.LeftoverDefinitionHosts = without(vm.LeftoverDefinitionHosts, c.Host)

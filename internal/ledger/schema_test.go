@@ -79,6 +79,9 @@ func (s *schema) fields(v reflect.Type) string {
 		switch {
 		case !f.IsExported() || name == "-":
 			continue
+		case f.Anonymous && f.Type == reflect.TypeFor[ReportedVM](): // JSON has its fields in the command itself.
+			b.WriteString(s.fields(f.Type))
+			continue
 		case level > Newest:
 			s.t.Errorf("%s.%s came with level %q, and the newest is %d", v, f.Name, f.Tag.Get(levelTag), Newest)
 		case level > firstLevel && !strings.Contains(options, "omitempty") && !strings.Contains(options, "omitzero"):

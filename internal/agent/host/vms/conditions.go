@@ -46,8 +46,8 @@ const (
 type Conditions struct {
 	mu     sync.Mutex
 	all    map[peer.ReadinessCheck]*condition
-	probes int           // in flight
-	wanted chan struct{} // signals that a probe may be due
+	probes int    // in flight
+	wanted wakeup // signals that a probe may be due
 }
 
 type condition struct {
@@ -58,7 +58,7 @@ type condition struct {
 
 // newConditions returns an empty set of conditions.
 func newConditions() *Conditions {
-	return &Conditions{all: map[peer.ReadinessCheck]*condition{}, wanted: make(chan struct{}, 1)}
+	return &Conditions{all: map[peer.ReadinessCheck]*condition{}, wanted: make(wakeup, 1)}
 }
 
 // SetWatched replaces the set of conditions, and keeps the results of those that remain.
@@ -71,16 +71,18 @@ func (c *Conditions) SetWatched(list []peer.ReadinessCheck) {
 			c.all[w] = &condition{}
 		}
 	}
-	c.wake()
+	c.wanted.wakeIf(len(c.all) > 0)
 }
 
-// wake schedules another pass of the loop if there are any conditions. The caller holds the lock.
-func (c *Conditions) wake() {
-	if len(c.all) == 0 {
+// wakeup schedules another pass of a loop that sleeps while it has no work. Its capacity is 1.
+type wakeup chan struct{}
+
+func (w wakeup) wakeIf(hasWork bool) {
+	if !hasWork {
 		return
 	}
 	select {
-	case c.wanted <- struct{}{}:
+	case w <- struct{}{}:
 	default:
 	}
 }
@@ -90,7 +92,7 @@ func (c *Conditions) wake() {
 func (c *Conditions) due(now time.Time, running func(haven.VMID) time.Time) (due []peer.ReadinessCheck) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.wake()
+	c.wanted.wakeIf(len(c.all) > 0)
 	busy := map[haven.VMID]bool{}
 	for w, is := range c.all {
 		busy[w.VM] = busy[w.VM] || is.busy
@@ -166,7 +168,7 @@ func (hl *Health) RunConditions(ctx context.Context) {
 		}
 		for _, w := range hl.Conditions.due(time.Now(), hl.d.Inventory.RunningSince) {
 			hl.d.Tasks.Go(func() {
-				err := hl.probe(ctx, w)
+				err := hl.testCondition(ctx, w, probeTimeout, hl.d.Guests.TryPort)
 				if hl.Conditions.recordProbe(w, err == nil, time.Now()) {
 					hl.d.Log.Info("the readiness of a VM that others start after has changed",
 						"vm", w.VM, "name", hl.d.Inventory.Name(w.VM), "condition", w.Ready, "met", err == nil, "error", err)
@@ -177,8 +179,12 @@ func (hl *Health) RunConditions(ctx context.Context) {
 	}
 }
 
-func (hl *Health) probe(ctx context.Context, w peer.ReadinessCheck) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+// portTest connects to a TCP port of a VM.
+type portTest func(ctx context.Context, id haven.VMID, port int) error
+
+// testCondition returns nil if a condition is met.
+func (hl *Health) testCondition(ctx context.Context, w peer.ReadinessCheck, timeout time.Duration, tryPort portTest) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	kind, port, err := w.Ready.Parse()
 	switch {
@@ -187,7 +193,7 @@ func (hl *Health) probe(ctx context.Context, w peer.ReadinessCheck) error {
 	case kind == haven.ReadyAgent:
 		return hl.d.Guests.AskAgent(ctx, w.VM)
 	case kind == haven.ReadyTCP:
-		return hl.d.Guests.TryPort(ctx, w.VM, port)
+		return tryPort(ctx, w.VM, port)
 	}
 	return errors.New("this condition cannot be checked")
 }

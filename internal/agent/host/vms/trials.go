@@ -3,7 +3,6 @@ package vms
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"net/netip"
 	"slices"
@@ -38,7 +37,7 @@ type Trials struct {
 	wanted []peer.ReadinessCheck
 	// all keeps a result until the VM's run ends, also while it is not wanted, as during a change of master.
 	all  map[peer.ReadinessCheck]trial
-	some chan struct{} // has an element if any trial may be wanted
+	some wakeup // is pending if any trial may be wanted
 }
 
 // trial is the state of one condition in one run of a VM.
@@ -54,7 +53,7 @@ type trial struct {
 }
 
 func newTrials() *Trials {
-	return &Trials{all: map[peer.ReadinessCheck]trial{}, some: make(chan struct{}, 1)}
+	return &Trials{all: map[peer.ReadinessCheck]trial{}, some: make(wakeup, 1)}
 }
 
 // SetWanted replaces the list of conditions to try.
@@ -62,25 +61,14 @@ func (ts *Trials) SetWanted(list []peer.ReadinessCheck) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	ts.wanted = list[:min(len(list), maxConditions)]
-	ts.wake()
-}
-
-// wake schedules another pass of the loop if any trial is wanted. The caller holds the lock.
-func (ts *Trials) wake() {
-	if len(ts.wanted) == 0 {
-		return
-	}
-	select {
-	case ts.some <- struct{}{}:
-	default:
-	}
+	ts.some.wakeIf(len(ts.wanted) > 0)
 }
 
 // due returns the conditions to try now, and forgets the results of runs that have ended.
 func (ts *Trials) due(now time.Time, running func(haven.VMID) time.Time) (due []peer.ReadinessCheck) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	ts.wake()
+	ts.some.wakeIf(len(ts.wanted) > 0)
 	maps.DeleteFunc(ts.all, func(c peer.ReadinessCheck, t trial) bool { return !t.run.Equal(running(c.VM)) })
 	for _, c := range ts.wanted {
 		t, run := ts.all[c], running(c.VM)
@@ -147,17 +135,10 @@ func (hl *Health) RunTrials(ctx context.Context) {
 	}
 }
 
-func (hl *Health) try(ctx context.Context, c peer.ReadinessCheck) (netip.Prefix, error) {
-	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
-	defer cancel()
-	kind, port, err := c.Ready.Parse()
-	switch {
-	case err != nil:
-		return netip.Prefix{}, err
-	case kind == haven.ReadyAgent:
-		return netip.Prefix{}, hl.d.Guests.AskAgent(ctx, c.VM)
-	case kind == haven.ReadyTCP:
-		return hl.d.Guests.RehearsePort(ctx, c.VM, port)
-	}
-	return netip.Prefix{}, errors.New("this condition cannot be checked")
+func (hl *Health) try(ctx context.Context, c peer.ReadinessCheck) (subnet netip.Prefix, err error) {
+	err = hl.testCondition(ctx, c, trialTimeout, func(ctx context.Context, id haven.VMID, port int) (err error) {
+		subnet, err = hl.d.Guests.RehearsePort(ctx, id, port)
+		return err
+	})
+	return subnet, err
 }
