@@ -125,7 +125,7 @@ func TestGuestThatIsCutOffMovesOnce(t *testing.T) {
 			twoHosts + "; vm db a; client db on", "bridge b drops; empty a migrate; run 2m; bridge b; move db b", "b a! b", "", "",
 		},
 		"a maintenance, and a fault of one guest": {
-			twoHosts + "; vm db b; client db on", "bridge b web; empty a migrate", "b a!", "", "",
+			twoHosts + "; vm db b; client db on", "bridge b web; empty a migrate; run 3m", "b a!", "", "",
 		},
 		"the emptied host is leaving": {twoHosts, "bridge b drops; empty a migrate; run 10s; leaving a host-shutdown", "b", "", "it is leaving"},
 		"an unprotected VM":           {twoHosts + "; opt-in", "bridge b drops; empty a migrate", "b a!", "b", ""},

@@ -443,7 +443,7 @@ func TestDeferredStartExcludesAllOthers(t *testing.T) {
 		if err := check(announce()); err != nil {
 			t.Errorf("%s without an announcement: %v", name, err)
 		}
-		if err := check(announce(id)); !strings.Contains(fmt.Sprint(err), "running or starting on a") {
+		if err := check(announce(id)); !strings.Contains(fmt.Sprint(err), " on a, which ") {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
