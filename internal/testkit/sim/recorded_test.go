@@ -305,6 +305,10 @@ func TestDeferredStartIsCancelled(t *testing.T) {
 			l.h.PowerOn()
 			l.Sleep(time.Minute)
 			l.h.Machine.Down(false)
+			l.Until("the master to list it", time.Minute, func() bool { // Its host starts it within a second of that.
+				code, _ := l.haven("haven vms {vm}", false)
+				return code == cli.ExitOK
+			})
 			l.expect("haven vm shutdown {vm}", cli.ExitOK)
 			l.Sleep(vms.DeferStartsFor)
 			l.staysOff()
