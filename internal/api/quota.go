@@ -15,6 +15,9 @@ const (
 	// Readers may compute for about readBurst without a pause, and then for one part in readShare of the time.
 	readBurst = 250 * time.Millisecond
 	readShare = 5
+	// Within these smaller limits, a lane does not wait for that pause. So cheap or rare reads pass a flood of others.
+	laneBurst = 20 * time.Millisecond
+	laneShare = 100
 	// maxTurn is how long one answer keeps the others waiting. It goes on beside them after that, so that a read
 	// that hangs does not stop all reads.
 	maxTurn = 500 * time.Millisecond
@@ -32,7 +35,8 @@ const (
 // Similar requests queue in a lane, and the lanes get their turns in rotation. Many requests of one kind therefore
 // delay a request of another kind by one answer at most.
 type quota struct {
-	turn chan struct{} // a semaphore of size one
+	turn  chan struct{} // a semaphore of size one
+	paced chan struct{} // a semaphore of size one, held by the answer that waits for the budget
 
 	mu      sync.Mutex
 	budget  timeshare.Budget
@@ -48,14 +52,16 @@ type laneID struct {
 }
 
 type lane struct {
-	readers int           // guarded by quota.mu
-	begun   chan struct{} // a semaphore of size maxLaneAnswers
-	front   chan struct{} // a semaphore of size one, held by the answer that competes with other lanes
+	readers   int              // guarded by quota.mu
+	allowance timeshare.Budget // guarded by quota.mu
+	begun     chan struct{}    // a semaphore of size maxLaneAnswers
+	front     chan struct{}    // a semaphore of size one, held by the answer that competes with other lanes
 }
 
 func newQuota() *quota {
 	return &quota{
 		turn:   make(chan struct{}, 1),
+		paced:  make(chan struct{}, 1),
 		budget: timeshare.Budget{Burst: readBurst, OneIn: readShare},
 		lanes:  map[laneID]*lane{},
 	}
@@ -68,6 +74,7 @@ func (q *quota) enter(id laneID) *lane {
 	l := q.lanes[id]
 	if l == nil {
 		l = &lane{begun: make(chan struct{}, maxLaneAnswers), front: make(chan struct{}, 1)}
+		l.allowance = timeshare.Budget{Burst: laneBurst, OneIn: laneShare}
 		q.lanes[id] = l
 	}
 	if l.readers == maxLaneReaders {
@@ -96,10 +103,6 @@ func (q *quota) run(ctx context.Context, l *lane, work func(context.Context)) bo
 	if !q.awaitTurn(queued, l) {
 		return false
 	}
-	if !q.awaitBudget(queued) {
-		<-q.turn
-		return false
-	}
 	t := &turns{quota: q, lane: l, wanted: ctx}
 	t.begin()
 	defer t.end()
@@ -122,7 +125,20 @@ func (q *quota) awaitTurn(ctx context.Context, l *lane) bool {
 		return false
 	}
 	defer func() { <-l.front }()
-	return acquire(ctx, q.turn)
+	if q.hasAllowance(l) {
+		return acquire(ctx, q.turn)
+	}
+	if !acquire(ctx, q.paced) {
+		return false
+	}
+	defer func() { <-q.paced }()
+	return q.awaitBudget(ctx) && acquire(ctx, q.turn)
+}
+
+func (q *quota) hasAllowance(l *lane) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return l.allowance.Wait() == 0
 }
 
 func (q *quota) awaitBudget(ctx context.Context) bool {
@@ -134,11 +150,14 @@ func (q *quota) awaitBudget(ctx context.Context) bool {
 
 // endTurn charges a turn and releases it. A reader that is alone is not charged, so that a script which reads in a
 // loop runs at full speed on an agent that has no other readers.
-func (q *quota) endTurn(worked time.Duration) {
+func (q *quota) endTurn(l *lane, worked time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.readers > 1 {
 		q.budget.Charge(min(worked, maxTurn))
+		if l.allowance.Wait() == 0 {
+			l.allowance.Charge(min(worked, maxTurn))
+		}
 	}
 	<-q.turn
 }
@@ -156,7 +175,7 @@ type turnsKey struct{}
 // begin starts a turn. The caller has acquired quota.turn.
 func (t *turns) begin() {
 	begun := time.Now()
-	endTurn := sync.OnceFunc(func() { t.quota.endTurn(time.Since(begun)) })
+	endTurn := sync.OnceFunc(func() { t.quota.endTurn(t.lane, time.Since(begun)) })
 	overdue := time.AfterFunc(maxTurn, endTurn)
 	t.release.Store(new(func() {
 		overdue.Stop()
@@ -176,8 +195,9 @@ func (t *turns) end() bool {
 // resume waits for another turn. The route goes on even if its readers have left, so it needs one in any case. The wait
 // is bounded, because each lane has few answers and each turn ends.
 func (t *turns) resume() {
-	t.quota.awaitTurn(context.WithoutCancel(t.wanted), t.lane)
-	t.quota.awaitBudget(t.wanted)
+	if !t.quota.awaitTurn(t.wanted, t.lane) {
+		t.quota.turn <- struct{}{}
+	}
 	t.begin()
 }
 

@@ -238,6 +238,20 @@ func TestAFloodOfReadsGetsAFifthOfTheTime(t *testing.T) {
 	})
 }
 
+func TestACheapReadDoesNotWaitForAFloodsPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		view, audit := &costly{cost: 100 * time.Millisecond}, &costly{cost: time.Millisecond}
+		s := newSite(nil, route("GET /vms/{vm}", view.serve), route("GET /audit", audit.serve))
+		s.flood(t, 5, func(i int) string { return fmt.Sprint("GET /vms/", i) }, func() {
+			begun := time.Now()
+			s.ask(t.Context(), "viewer", "GET /audit")
+			if waited := time.Since(begun) - audit.cost; waited > 2*view.cost {
+				t.Errorf("it waited %s, which is longer than two other answers take", waited)
+			}
+		})
+	})
+}
+
 func TestManyDashboardsCauseFewCallsToTheMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		view := &costly{cost: 20 * time.Millisecond}
