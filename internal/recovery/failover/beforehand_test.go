@@ -153,7 +153,7 @@ func TestOversizedDefinitionFailsTheCheck(t *testing.T) {
 		t.Fatalf("the check passes: %s", r.Summary)
 	}
 	const want = "web2, web10 would not be restarted: the definition is too large: it has 1300000 bytes, and the limit is 1048576"
-	if got := r.Problems[0].Text(); !strings.Contains(got, want) || !strings.Contains(got, "virsh edit") {
+	if got := r.Problems[0].Text(); !strings.Contains(got, want) || !strings.Contains(r.Problems[0].Fix, "virsh edit") {
 		t.Errorf("the problem is %q", got)
 	}
 }

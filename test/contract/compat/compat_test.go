@@ -51,7 +51,14 @@ func lost(t *testing.T, s surface) []string {
 	if want := header(t); lines[0] != want || len(lines) == 1 {
 		t.Fatalf("%s does not describe the commit in test/upgrade/former; run: go test ./test/contract/compat -update", golden)
 	}
-	return slices.DeleteFunc(lines[1:], s.has)
+	return slices.DeleteFunc(lines[1:], func(line string) bool { return s.has(line) || isPrivate(line) })
+}
+
+// isPrivate reports whether a line is a JSON object that a program exchanges only with its own child process, which
+// is always of the same version.
+func isPrivate(line string) bool {
+	const imageChain = ": backing complete empty format modified overlays path unsearched"
+	return strings.HasPrefix(line, jsonPrefix) && strings.HasSuffix(line, imageChain)
 }
 
 // has reports whether s has a line. A JSON object may have gained fields.

@@ -27,8 +27,8 @@ type storeHost struct {
 	blindUntil int
 	// damaged is set if its record is damaged.
 	damaged bool
-	// stranger is set if the other hosts' settings lack it.
-	stranger bool
+	// unlisted is set if the other hosts' settings lack it.
+	unlisted bool
 
 	deferral *deferral
 	reader   *detect.StoreReader
@@ -65,7 +65,7 @@ func (h *storeHost) view(id haven.HostID, second int) storagebeat.View {
 func (site storeSite) play() (started string, at int) {
 	cfg, began := config.Default(config.ProfileNormal), time.Now()
 	ids := slices.Sorted(maps.Keys(site))
-	known := slices.DeleteFunc(slices.Clone(ids), func(id haven.HostID) bool { return site[id].stranger })
+	known := slices.DeleteFunc(slices.Clone(ids), func(id haven.HostID) bool { return site[id].unlisted })
 	for second := range 600 {
 		now := began.Add(time.Duration(second) * time.Second)
 		store := storagebeat.Snapshot{Health: storagebeat.Health{Readable: haven.Yes, OwnReadBack: haven.Yes, WatchedFor: time.Hour}}
@@ -112,8 +112,8 @@ func TestDeferredStartWithoutAMaster(t *testing.T) {
 		"the other host has never written":    {b: storeHost{bootsAt: never}, want: "a", within: 135},
 		"the other host has a master":         {b: storeHost{writes: hadMaster}},
 		"the other host runs it":              {b: storeHost{writes: withVM}},
-		"a host that has joined runs it":      {b: storeHost{writes: withVM, stranger: true}},
-		"a removed host died with it":         {b: storeHost{bootsAt: never, last: &withVM, stranger: true}, want: "a", within: 135},
+		"a host that has joined runs it":      {b: storeHost{writes: withVM, unlisted: true}},
+		"a removed host died with it":         {b: storeHost{bootsAt: never, last: &withVM, unlisted: true}, want: "a", within: 135},
 		"a silent host had it":                {b: storeHost{bootsAt: never, last: &withVM}},
 		"the host that had it boots without":  {b: storeHost{bootsAt: 200, last: &withVM, writes: empty}, want: "a", within: 245},
 		"a list is truncated":                 {b: storeHost{writes: truncated}},

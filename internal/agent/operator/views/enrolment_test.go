@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // An unprotected VM that starts late in a maintenance gets as much time to be tracked as the others had.
 func TestLateUnprotectedVMIsAwaited(t *testing.T) {
-	views := New(Deps{Actions: master.New(master.Deps{}).Actions})
+	views := New(Deps{Master: master.New(master.Deps{Consensus: &consensus.Node{}}).Reconciler})
 	maintenance := &ledger.Maintenance{At: time.Now().Add(-time.Hour), VMs: ledger.MaintenanceMigrate, IncludesUnprotected: true}
 	info := haven.VMInfo{ID: "00000000-0000-4000-8000-000000000001", State: haven.VMRunning, Persistent: true}
 	if left := views.untrackedVM(maintenance, info); left.Unprotected {
