@@ -2,6 +2,7 @@ package sim_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -304,10 +305,11 @@ func TestDeferredStartIsCancelled(t *testing.T) {
 			l.h.Machine.Down(true)
 			l.h.PowerOn()
 			l.Sleep(time.Minute)
+			l.expect("haven vms {vm}", cli.ExitOK) // The ledger has it, although its host lists no VM.
 			l.h.Machine.Down(false)
-			l.Until("the master to list it", time.Minute, func() bool { // Its host starts it within a second of that.
-				code, _ := l.haven("haven vms {vm}", false)
-				return code == cli.ExitOK
+			l.Until("its host to list it", time.Minute, func() bool { // Its host starts it within a second of that.
+				_, out := l.haven("haven vms {vm}", false)
+				return strings.Contains(out, "shutoff")
 			})
 			l.expect("haven vm shutdown {vm}", cli.ExitOK)
 			l.Sleep(vms.DeferStartsFor)

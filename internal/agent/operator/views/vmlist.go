@@ -152,7 +152,8 @@ func (vw *Views) eachEntry(s *ledger.State, guests platform.Listing, visit func(
 	}
 	for _, vm := range s.Recorded {
 		rep := vw.d.Evidence.ReportOf(vm.Owner)
-		if rep != nil && !s.Hosts[vm.Owner].ConfirmedOff() && !hasLostDefinition(s, vm, rep.LastInventory) {
+		hasListed := rep != nil && (rep.LastListed != nil || !libvirtIsBusy(rep))
+		if hasListed && !s.Hosts[vm.Owner].ConfirmedOff() && !hasLostDefinition(s, vm, rep.LastInventory) {
 			continue // The report has the VM, unless its user has just undefined it.
 		}
 		visit(vmEntry{VMName: nameOfRecord(vm), source: fromRecord, record: vm, report: rep})

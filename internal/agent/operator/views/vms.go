@@ -229,7 +229,7 @@ func (vw *Views) reportedVMView(s *ledger.State, host haven.HostID, rep *evidenc
 func (vw *Views) unreportedVMView(s *ledger.State, vm *ledger.VM, rep *evidence.HostReport) client.VM {
 	v := vw.trackedVMView(s, vm)
 	v.Obstacles = vm.Obstacles()
-	if rep != nil && v.Reason != client.ReasonHostOff {
+	if rep != nil && rep.LastInventory.Complete && v.Reason != client.ReasonHostOff {
 		v.State, v.Reason = haven.VMShutOff, client.ReasonDefinitionLost
 	}
 	return v
