@@ -151,7 +151,8 @@ func TestMigrationToHostThatCutsGuestsOff(t *testing.T) {
 		g.expect("haven maintenance off {host}", 0)
 
 		g.BreakBridge(g.bad, "")
-		g.poll("a guest to show that the host works", time.Minute, func() bool {
+		// A guest that was there before the fault counts only once its earlier traffic is five minutes old.
+		g.poll("a guest to show that the host works", 6*time.Minute, func() bool {
 			g.World.Ping(sim.VMID(g.bad.N()), gueststatus.IPv4)
 			return len(blamedHosts(g.Cluster)) == 0
 		})
