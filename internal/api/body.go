@@ -11,9 +11,9 @@ import (
 const bodyStartBytes = 128 << 10
 
 // readBody reads a request's body, within the route's limits.
-func (route Route) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
-	whole := http.MaxBytesReader(w, r.Body, route.MaxBytes)
-	if route.LimitBody == nil {
+func (r Route) readBody(w http.ResponseWriter, req *http.Request) ([]byte, error) {
+	whole := http.MaxBytesReader(w, req.Body, r.MaxBytes)
+	if r.LimitBody == nil {
 		return readAll(whole)
 	}
 	start, err := readAll(io.LimitReader(whole, bodyStartBytes))
@@ -22,7 +22,7 @@ func (route Route) readBody(w http.ResponseWriter, r *http.Request) ([]byte, err
 	}
 	// A client that is still sending may miss an early answer, so a refused body is read to its end too.
 	defer io.Copy(io.Discard, whole) //nolint:errcheck // The answer is the same either way.
-	limit, err := route.LimitBody(start)
+	limit, err := r.LimitBody(start)
 	if err != nil {
 		return nil, BadRequest(err)
 	}

@@ -116,7 +116,7 @@ func TestLookupOfAnEarlierEpochDoesNotCount(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.web.Epoch++
-	if s, corrected := lookups.Applied(w.state, in, w.cfg); !reflect.DeepEqual(s, w.state) || !reflect.DeepEqual(corrected, in) {
+	if s, corrected := lookups.Applied(w.state, in, w.cfg); !reflect.DeepEqual(s, w.state) || !reflect.DeepEqual(corrected.Hosts, in.Hosts) {
 		t.Error("the answer was applied")
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
-	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 )
@@ -22,7 +21,7 @@ func TestRecordedListIsBuiltOnlyAfterAChange(t *testing.T) {
 	}
 	var lists recordedLists
 	at := ledger.Position{Index: 1}
-	rep := &evidence.HostReport{Report: peer.Report{Host: "a", InventorySHA: "first"}}
+	rep := &evidence.HostReport{Host: "a", InventorySHA: "first"}
 	want := func(when string, n int) string {
 		t.Helper()
 		vms, sha := lists.of(s, at, rep)

@@ -30,7 +30,7 @@ func limitRestore(start []byte) (int64, error) {
 	if err := json.Unmarshal(slices.Concat(start, []byte(`"}`)), &q); err != nil {
 		return 0, fmt.Errorf(`the body must be JSON, with the backup as base64 in "file": %w`, err)
 	}
-	file, _ := base64.StdEncoding.DecodeString(q.File) //nolint:errcheck // It ends too early, and the part before that suffices.
+	file, _ := base64.StdEncoding.DecodeString(q.File) // It ends too early, and the part before that suffices.
 	h, _, err := backup.ReadHeader(file)
 	if err != nil {
 		return 0, err

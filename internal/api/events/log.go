@@ -102,10 +102,10 @@ func (l *Log) Add(generation, index uint64, at time.Time, events []ledger.Event)
 		if e.At.IsZero() {
 			e.At = at
 		}
-		l.kept = append(l.kept, record{id, &sharedEvent{Event: client.Event{
+		l.kept = append(l.kept, record{id, &sharedEvent{
 			ID: id.String(), At: e.At, Kind: e.Kind, Host: e.Host, VM: e.VM, Incident: e.Incident, Text: e.Text,
 			Message: e.Text, VMName: e.VMName,
-		}}})
+		}})
 	}
 	if old := len(l.kept) - MinRetained; old > MinRetained/4 { // Trim in batches, not on every call.
 		l.since = l.kept[old-1].id

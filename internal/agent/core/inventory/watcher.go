@@ -21,7 +21,7 @@ const (
 	inventoryTimeout = 2 * time.Second        // bounds a call to a hung libvirt
 	MaxAge           = 2 * time.Second        // an older inventory makes a heartbeat's VM list incomplete
 
-	pausePerHundredVMs = 25 * time.Millisecond // see pauseAfter
+	pausePerHundred = 25 * time.Millisecond // see pauseAfter
 )
 
 // Source is the part of libvirt that describes this host and its VMs.
@@ -104,7 +104,7 @@ func (w *Watcher) Run(ctx context.Context) {
 // full, so a host with hundreds of VMs and frequent events would otherwise keep itself and the master busy.
 func pauseAfter(inv haven.Inventory) time.Duration {
 	hundreds := time.Duration(len(inv.VMs) / 100)
-	return min(hundreds*pausePerHundredVMs, inventoryEvery/2)
+	return min(hundreds*pausePerHundred, inventoryEvery/2)
 }
 
 // Refresh reads the inventory now and returns within inventoryTimeout. If libvirt does not answer, the
