@@ -121,7 +121,10 @@ func (ls Lookups) Applied(s *ledger.State, in Input, cfg Config) (*ledger.State,
 // applyToRecord stops or forgets a VM in a copy of the ledger, on the evidence that vmMonitor needs for that.
 func (l Lookup) applyToRecord(trial *ledger.State, in Input, cfg Config, vm *ledger.VM) {
 	settled := vm.Phase == ledger.PhaseOwned && !vm.InAnyMigration() && trial.IsLiveBoot(vm.Owner, vm.OwnerBoot)
-	if !settled || !l.inactiveOn(trial, vm.Owner, vm.ID) || in.Hosts[vm.Owner].HungStore != "" {
+	owner := in.Hosts[vm.Owner]
+	storageFails := owner.HungStore != "" || owner.Verdict == haven.VerdictStorageLost
+	mayRestart := storageFails || slices.Contains(owner.StoppedByHaven, vm.ID)
+	if !settled || mayRestart || !l.inactiveOn(trial, vm.Owner, vm.ID) {
 		return
 	}
 	m := dryRun(trial, in, cfg)
@@ -129,13 +132,19 @@ func (l Lookup) applyToRecord(trial *ledger.State, in Input, cfg Config, vm *led
 	switch {
 	case defined && info.StateClass() != haven.ClassStopped: // It has crashed or migrated.
 	case !defined && !m.answersWith(trial, vm, l.answers).absentEverywhere():
-	case !defined && !definedElsewhere(trial, vm, m.lastInventory):
+	case !defined && !definedElsewhere(trial, vm, m.lastInventory) && ownerHadIt(trial, vm):
 		delete(trial.VMs, vm.ID)
 	default:
 		stopped := *vm
 		stopped.Desired = ledger.DesiredStopped
 		trial.VMs[vm.ID] = &stopped
 	}
+}
+
+// ownerHadIt reports whether a VM that its owner lacks was undefined there, and not lost with a system disk.
+func ownerHadIt(s *ledger.State, vm *ledger.VM) bool {
+	ranThere := vm.Runs() && !fromRestore(s, vm)
+	return ranThere || ledgerShowsListed(s, vm) || receivedInThisBoot(vm)
 }
 
 // withEndedVM returns a host's view, corrected by its answer that a VM is not active.

@@ -121,6 +121,24 @@ func TestLookupOfAnEarlierEpochDoesNotCount(t *testing.T) {
 	}
 }
 
+// Haven restarts a VM that it has stopped, so that VM keeps its disk.
+func TestDiskOfAVMThatHavenHasStoppedIsNotFree(t *testing.T) {
+	for name, set := range map[string]func(*HostView, haven.VMID){
+		"its host has lost its storage": func(v *HostView, _ haven.VMID) { v.Verdict = haven.VerdictStorageLost },
+		"its host says so":              func(v *HostView, id haven.VMID) { v.StoppedByHaven = []haven.VMID{id} },
+	} {
+		w := newWriterWorld(t, diskOnNFS)
+		in := w.input()
+		view := in.Hosts["a"]
+		set(&view, w.web.ID)
+		in.Hosts["a"] = view
+		w.set(w.hosts["a"], w.web.ID, haven.VMShutOff, "destroyed")
+		if _, _, err := w.checkWithLookups(in, w.claimOf("new", "c", diskOnNFS)); !strings.Contains(fmt.Sprint(err), "in use by web") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 // P10: a stopped clone still needs its template, and a deleted one does not.
 func TestTemplateIsFreeOnceItsCloneIsDeleted(t *testing.T) {
 	base := haven.WritableDisk{Name: "/srv/base.img", ID: "f1:nfs4:8::i:j"}
@@ -137,6 +155,11 @@ func TestTemplateIsFreeOnceItsCloneIsDeleted(t *testing.T) {
 		t.Errorf("while another host has its definition: %v", err)
 	}
 	delete(w.hosts["b"].vms, w.web.ID)
+	w.web.ListedInBoot, w.web.Revision.Seen.Boot = "earlier", "earlier"
+	if _, _, err := w.checkWithLookups(in, claim); !strings.Contains(fmt.Sprint(err), "is a backing file of web") {
+		t.Errorf("after its host has lost the definition with a system disk: %v", err)
+	}
+	w.web.ListedInBoot = w.web.OwnerBoot
 	if _, _, err := w.checkWithLookups(in, claim); err != nil {
 		t.Errorf("once it is deleted: %v", err)
 	}
