@@ -72,7 +72,12 @@ func (pr *protector) reportProblems(s *ledger.State) {
 	}
 	pr.out.ProtectProblems = map[haven.VMID]ProtectProblem{}
 	for id, p := range pr.problems {
-		info, listed := pr.currentInventory(p.Host).Find(id)
+		inv := pr.currentInventory(p.Host)
+		info, listed := inv.Find(id)
+		if !listed && !inv.Complete && pr.in.Hosts[p.Host].Connected { // libvirt lists nothing while a hook runs.
+			pr.out.ProtectProblems[id] = p
+			continue
+		}
 		vm := s.VMs[id]
 		stored := vm != nil && vm.Definition.SHA == p.sha && !p.TooLarge
 		if !listed || info.DefinitionSHA != p.sha || stored {

@@ -41,6 +41,15 @@ func TestOversizedDefinitionIsReportedAndFetchedOnce(t *testing.T) {
 	if p := w.problemOf(id); !p.Endangers || !p.TooLarge || p.Outdated || p.Name != "huge" {
 		t.Fatalf("the problem is %+v", p)
 	}
+	info := w.a.vms[id]
+	delete(w.a.vms, id)
+	w.a.partial = true
+	w.run(5 * time.Second)
+	if p := w.problemOf(id); !p.Endangers {
+		t.Errorf("while libvirt is busy, the problem is %+v", p)
+	}
+	w.a.vms[id] = info
+	w.a.partial = false
 	w.run(10 * time.Minute)
 	if *fetches != 1 {
 		t.Errorf("%d fetches of the same definition", *fetches)
