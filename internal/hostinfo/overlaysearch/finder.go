@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/sys/imagechain"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 const (
@@ -100,6 +101,8 @@ func (f *Finder) Overlays(ctx context.Context, q Query) (Result, error) {
 		switch {
 		case errors.Is(err, fs.ErrPermission):
 			result.Unfinished = append(result.Unfinished, "root may not list "+dir)
+		case errors.Is(err, storagebeat.ErrStuck): // One hung file must not keep the VMs of every directory down (P12).
+			result.Unfinished = append(result.Unfinished, "an earlier search still hangs, so "+dir+" was not searched")
 		case err != nil:
 			return result, fmt.Errorf("search %s: %w", dir, err)
 		}

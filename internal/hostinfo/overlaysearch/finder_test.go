@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
 	"github.com/haven-ha/haven/internal/testkit/must"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 const dir, crowd = "/vms", 3000
@@ -293,6 +294,21 @@ func TestHungFileHidesNoOtherAndIsTriedOnce(t *testing.T) {
 		if w := s.spent(); w.opens > 1 {
 			t.Errorf("%+v for the second VM", w)
 		}
+	})
+}
+
+// stuckStorage has a child process that hangs in the kernel.
+type stuckStorage struct{ *server }
+
+func (stuckStorage) ListImages(context.Context, string) ([]string, error) {
+	return nil, storagebeat.ErrStuck
+}
+
+func TestEarlierSearchThatHangsKeepsNoVMDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, f := newServer(t, time.Millisecond, 0)
+		f.storage = stuckStorage{s}
+		s.expect(f, Query{After: "proof"}, "vm0.img", false)
 	})
 }
 
