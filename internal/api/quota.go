@@ -26,7 +26,8 @@ const (
 	// maxLaneReaders bounds the requests in one lane, and thereby the keys that are remembered.
 	maxLaneReaders = 1024
 	// maxLaneAnswers bounds the answers of one lane that have begun. All but one are waiting, usually for the master.
-	maxLaneAnswers = 8
+	// A fresh status can wait for 9 s, and another may begin after each readSpacing.
+	maxLaneAnswers = 40
 )
 
 // quota is the part of an agent that a class of readers may use. Their answers are computed one at a time, in turns,
