@@ -303,7 +303,7 @@ func TestReadsThatWaitOrHangDoNotStopOthers(t *testing.T) {
 		synctest.Wait()
 		begun := time.Now()
 		plain, tooMany := s.ask(t.Context(), "viewer", "GET /status"), s.ask(t.Context(), "viewer", "GET /status?check=more")
-		if plain.Code != http.StatusOK || tooMany.Code != http.StatusServiceUnavailable || time.Since(begun) != 0 || waiting.Load() != 8 {
+		if plain.Code != http.StatusOK || tooMany.Code != http.StatusServiceUnavailable || time.Since(begun) != 0 || waiting.Load() != 40 {
 			t.Errorf("beside %d waiting reads: %d and %d after %s", waiting.Load(), plain.Code, tooMany.Code, time.Since(begun))
 		}
 		s.start(t.Context(), "viewer", "GET /hangs")
