@@ -50,15 +50,21 @@ func (vm *VM) KeepsBaseline() bool {
 // BoundBaseline returns the part of a baseline that the ledger accepts.
 func BoundBaseline(b gueststatus.Baseline) gueststatus.Baseline {
 	bound := gueststatus.Baseline{MACs: firstMACs(b.MACs, maxBaselineMACs), Sends: b.Sends}
-	for _, flow := range b.Flows {
-		if len(bound.Flows) < maxBaselineFlows && ValidPath(flow.Path) && len(flow.MAC) <= maxMACBytes {
-			flow.Peers = firstMACs(flow.Peers, maxFlowPeers)
-			bound.Flows = append(bound.Flows, flow)
-		}
-	}
+	bound.Flows = boundFlows(b.Flows)
+	bound.Silent = boundFlows(b.Silent)
 	for _, path := range b.OneWay {
 		if len(bound.OneWay) < maxBaselineFlows && ValidPath(path) {
 			bound.OneWay = append(bound.OneWay, path)
+		}
+	}
+	return bound
+}
+
+func boundFlows(flows []gueststatus.Flow) (bound []gueststatus.Flow) {
+	for _, flow := range flows {
+		if len(bound) < maxBaselineFlows && ValidPath(flow.Path) && len(flow.MAC) <= maxMACBytes {
+			flow.Peers = firstMACs(flow.Peers, maxFlowPeers)
+			bound = append(bound, flow)
 		}
 	}
 	return bound
@@ -82,4 +88,7 @@ func ValidPath(p gueststatus.Path) bool {
 }
 
 // forgetFlows drops the traffic of a guest that has stopped, or has moved unseen. Its clients may go away meanwhile.
-func (vm *VM) forgetFlows() { vm.Baseline.Flows = nil }
+func (vm *VM) forgetFlows() {
+	vm.Baseline.Flows = nil
+	vm.Baseline.Silent = nil
+}

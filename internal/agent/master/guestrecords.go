@@ -42,7 +42,7 @@ func (sv *Server) ServeGuestRecords(_ context.Context, from haven.HostID, q peer
 func absentAmong(senders []string, records map[haven.VMID]gueststatus.Record, absent map[string]bool) []string {
 	all := slices.Clone(senders)
 	for _, r := range records {
-		for _, f := range r.Baseline.Flows {
+		for _, f := range slices.Concat(r.Baseline.Flows, r.Baseline.Silent) {
 			all = append(all, f.Peers...)
 		}
 	}

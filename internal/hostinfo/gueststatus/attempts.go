@@ -60,6 +60,11 @@ func (a *attempts) isOneWay() bool { return a.oneWay && a.oneWayAge < oneWayFor 
 // suspicious reports whether the guest has just tried, and further attempts may raise an alarm.
 func (a *attempts) suspicious() bool { return a.armed && !a.isOneWay() && a.sinceLast < minPatience }
 
+// undecided reports whether the guest's next attempt may still come in time to count towards an alarm.
+func (a *attempts) undecided() bool {
+	return a.armed && !a.isOneWay() && a.sinceLast < minAttemptPause+maxAttemptPause
+}
+
 // miss records a sample without traffic. The other arguments describe the flow.
 func (a *attempts) miss(tried bool, silence, patience time.Duration, inUse bool) {
 	if tried && silence > minAttemptPause {

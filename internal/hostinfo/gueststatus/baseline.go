@@ -14,6 +14,9 @@ type Baseline struct {
 	Sends bool `json:"sends,omitempty"`
 	// Flows are sorted by interface and family. A guest that nobody talks to has none.
 	Flows []Flow `json:"flows,omitempty"`
+	// Silent has the flows that have just stopped, while it is open whether their clients have left or are cut off.
+	// Another host does not expect them, but raises an alarm if the guest keeps trying in vain.
+	Silent []Flow `json:"silent,omitempty"`
 	// OneWay has the paths on which it sends without answers even when all is well, as with syslog over UDP.
 	OneWay []Path `json:"one_way,omitempty"`
 }
@@ -36,7 +39,7 @@ func (b Baseline) IsZero() bool { return b.Equal(Baseline{}) }
 
 // Equal reports whether two baselines have the same content.
 func (b Baseline) Equal(o Baseline) bool {
-	sameFlows := slices.EqualFunc(b.Flows, o.Flows, Flow.equal)
+	sameFlows := slices.EqualFunc(b.Flows, o.Flows, Flow.equal) && slices.EqualFunc(b.Silent, o.Silent, Flow.equal)
 	return sameFlows && b.Sends == o.Sends && slices.Equal(b.MACs, o.MACs) && slices.Equal(b.OneWay, o.OneWay)
 }
 

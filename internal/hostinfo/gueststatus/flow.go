@@ -85,6 +85,13 @@ func (f *flow) adopt(known Flow) {
 	f.senders.main = known.Peers
 }
 
+// adoptSilent takes over a flow that had just stopped on an earlier host, or under an earlier run of the agent.
+func (f *flow) adoptSilent(known Flow) {
+	f.gap = known.Gap
+	f.senders.main = known.Peers
+	f.attempts.armed = true
+}
+
 // receive records a sample with traffic.
 func (f *flow) receive(now time.Time, sender string) {
 	if f.attempts.alarmed {

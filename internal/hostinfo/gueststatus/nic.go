@@ -83,7 +83,11 @@ func (n *nic) adopt(known Baseline, verifying, armed bool) {
 		if slices.Contains(known.OneWay, path) {
 			f.attempts.oneWay = true
 		}
-		i := slices.IndexFunc(known.Flows, func(k Flow) bool { return k.MAC == n.mac && k.Path == path })
+		isThis := func(k Flow) bool { return k.MAC == n.mac && k.Path == path }
+		if i := slices.IndexFunc(known.Silent, isThis); i >= 0 && !f.heard() && f.silence == 0 {
+			f.adoptSilent(known.Silent[i])
+		}
+		i := slices.IndexFunc(known.Flows, isThis)
 		if i < 0 || f.inUse {
 			continue
 		}

@@ -317,8 +317,12 @@ func (t *Tracker) baseline(r Record) *Baseline {
 	for _, n := range t.nics {
 		b.MACs = append(b.MACs, n.mac)
 		for path, f := range n.paths {
-			if f.inUse {
-				b.Flows = append(b.Flows, Flow{Path: path, MAC: n.mac, Gap: f.gap, Peers: f.senders.main})
+			known := Flow{Path: path, MAC: n.mac, Gap: f.gap, Peers: f.senders.main}
+			switch {
+			case f.inUse:
+				b.Flows = append(b.Flows, known)
+			case f.attempts.undecided():
+				b.Silent = append(b.Silent, known)
 			}
 			if f.attempts.isOneWay() {
 				b.OneWay = append(b.OneWay, path)

@@ -101,6 +101,18 @@ func TestGuestThatHasGoneQuietMovesWithoutAnAlarm(t *testing.T) {
 	h.wantAlarms(0)
 }
 
+// The host fails after the traffic has stopped, and before the guest's attempts have shown why.
+func TestGuestThatWasJustCutOffIsReportedAfterARestart(t *testing.T) {
+	h := busyHost(t, pinged)
+	h.run(35 * time.Second)
+	h.move(Restarted)
+	h.run(25 * time.Second)
+	wantBetween(t, "the alarm", h.until(alarm, every(50*time.Second, syslog)), time.Minute, 4*time.Minute)
+	h.wantStatus(NotWorking, CutOff)
+	h.run(SampleInterval, pinged)
+	h.wantStatus(Working, "")
+}
+
 // cutOffHost returns a host on which a busy guest is cut off after its migration.
 func cutOffHost(t *testing.T) *host {
 	t.Helper()
