@@ -95,7 +95,7 @@ nfsprotocol) kernel_test -run '^TestProtocol$' | .ci/require-pass TestProtocol ;
 servers) # Real watchdog drivers and KVM, on emulated servers. ONLY=REGEXP selects scenarios.
 	kernel_test -run "^TestServers\$/(${ONLY:-.})" | .ci/require-pass TestServers
 	;;
-lease) # The storage lease, on emulated servers. ONLY=REGEXP selects cases.
+lease) # The storage lease, on emulated servers. ONLY=REGEXP selects cases. TIMERS=slow is for slow machines.
 	rm -rf build/newer
 	PACKAGE_VERSION=99.1 packaging/package.sh build/newer
 	kernel_test -run "^TestStorageLease\$/(${ONLY:-.})" | .ci/require-pass TestStorageLease

@@ -26,11 +26,13 @@ func versions() []string { return []string{"v4", "v3"} }
 
 // cluster is the NFS server and the hosts that all subtests share.
 type cluster struct {
-	etc    string // the configuration and the keys, seen from outside
-	server *machine
-	hosts  []*machine
-	mounts []string // the directories in /mnt that get a VM
-	stores bool     // they are initialised
+	// witness has only a name and a number, and may be nil. It is not emulated, so it answers questions cheaply.
+	witness *machine
+	etc     string // the configuration and the keys, seen from outside
+	server  *machine
+	hosts   []*machine
+	mounts  []string // the directories in /mnt that get a VM
+	stores  bool     // they are initialised
 	// lockManager is true once libvirt locks disks through virtlockd.
 	lockManager bool
 	// token is a file in etc. If it is set, the operator logs in with it instead of a certificate.
@@ -119,10 +121,7 @@ func (c *cluster) ask(ctx context.Context, answer any, args ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	var errs []error
-	for _, h := range c.hosts {
-		if !h.isOn() {
-			continue
-		}
+	for _, h := range c.whomToAsk() {
 		cmd := exec.CommandContext(ctx, os.Getenv(programsVariable)+"/haven", append(args, "-o", "json")...)
 		var stderr bytes.Buffer
 		cmd.Dir, cmd.Stderr = c.etc, &stderr
@@ -139,6 +138,15 @@ func (c *cluster) ask(ctx context.Context, answer any, args ...string) error {
 		errs = append(errs, runErr, fmt.Errorf("%s: %w: %s", h.name, err, &stderr))
 	}
 	return errors.Join(errs...)
+}
+
+// whomToAsk puts the witness first, because each TLS handshake takes much of an emulated host's CPU.
+func (c *cluster) whomToAsk() []*machine {
+	on := slices.DeleteFunc(slices.Clone(c.hosts), func(h *machine) bool { return !h.isOn() })
+	if c.witness == nil {
+		return on
+	}
+	return slices.Insert(on, 0, c.witness)
 }
 
 // await repeats a command of the operator's tool until its answer is as wanted.

@@ -27,13 +27,13 @@ import (
 type site struct {
 	*cluster
 	dir      string
-	witness  *machine // only its name and number; it is not emulated
 	ganesha  *ganesha
 	wire     *wire
 	victim   *machine
 	survivor *machine
 	vms      []*sender
-	guests   int // VMs created so far
+	guests   int           // VMs created so far
+	term     time.Duration // of the leases
 
 	stopWitness func()
 }
@@ -41,7 +41,21 @@ type site struct {
 // linuxMount is the line of fstab for Linux nfsd. boot.sh has the one for Ganesha.
 const linuxMount = "10.79.0.5:/srv/nosquash /mnt/nosquash nfs vers=4.2,retry=15 0 0"
 
+// chosenTimers returns the settings that the variable TIMERS selects. With the default timers, the emulated hosts
+// need more CPU than two cores of 2 GHz have.
+func chosenTimers(t *testing.T) string {
+	switch name := os.Getenv("TIMERS"); name {
+	case "", "default":
+	case "slow":
+		return packagedTimers + " heartbeat.interval=4s heartbeat.io_timeout=8s heartbeat.stale_after=20s detection.silence=30s"
+	default:
+		t.Fatalf("TIMERS must be default or slow, not %q", name)
+	}
+	return ""
+}
+
 func newSite(t *testing.T) *site {
+	timers := chosenTimers(t)
 	dir := t.TempDir()
 	host := func(number int, kernel string) *machine {
 		return &machine{
@@ -49,9 +63,10 @@ func newSite(t *testing.T) *site {
 			packaged: true, board: &board{driver: driverTCO, physical: true},
 		}
 	}
-	s := &site{dir: dir, witness: &machine{name: "witness", number: 13, dir: dir}, cluster: &cluster{
-		server: &machine{name: "nfs", number: 5, dir: dir, packaged: true},
-		hosts:  []*machine{host(1, "6.1"), host(2, "6.12")},
+	s := &site{dir: dir, cluster: &cluster{
+		witness: &machine{name: "witness", number: 13, dir: dir},
+		server:  &machine{name: "nfs", number: 5, dir: dir, packaged: true},
+		hosts:   []*machine{host(1, "6.1"), host(2, "6.12")},
 	}}
 	s.writeShare(t)
 	all := append([]*machine{s.server}, s.hosts...)
@@ -69,7 +84,7 @@ func newSite(t *testing.T) *site {
 	// libvirt's first probe of KVM is slow, so it comes before Haven runs.
 	runOnAll(t, s.hosts, fmt.Sprintf(`mkdir /mnt/nosquash; echo '%s' >>/etc/fstab; mount -a
 		dpkg -i /lab/*.deb; systemctl start %s; virsh domcapabilities --virttype kvm >/dev/null`, linuxMount, s.hosts[0].board.driverUnit()))
-	s.initOn(t, s.hosts[0], "--store /mnt/v4 --lease --watchdog=patient", "")
+	s.initOn(t, s.hosts[0], "--store /mnt/v4 --lease --watchdog=patient", timers)
 	s.hosts[0].addHost(t, s.hosts[1], "")
 	s.hosts[0].run(t, "haven store add /mnt/nosquash") // A lease needs a store on each NFS server.
 	s.addWitness(t)
@@ -198,16 +213,18 @@ func (m *machine) bootID(t *testing.T) haven.BootID {
 func (s *site) awaitLease(t *testing.T, h *machine) {
 	t.Helper()
 	boot := h.bootID(t)
-	await(t, s.cluster, "a lease of "+h.name, func(hosts []client.Host) bool {
-		return slices.ContainsFunc(hosts, func(v client.Host) bool {
-			return v.Boot == boot && v.Lease != nil && *v.Lease == client.HostLease{Held: true, Term: v.Lease.Term}
-		})
+	hasLease := func(v client.Host) bool {
+		return v.Boot == boot && v.Lease != nil && *v.Lease == client.HostLease{Held: true, Term: v.Lease.Term}
+	}
+	hosts := await(t, s.cluster, "a lease of "+h.name, func(hosts []client.Host) bool {
+		return slices.ContainsFunc(hosts, hasLease)
 	}, "hosts")
+	s.term = hosts[slices.IndexFunc(hosts, hasLease)].Lease.Term.Duration()
 }
 
-// askSurvivor is the cluster as seen through the survivor alone. A question to a host that is cut off would take long to fail.
+// askSurvivor is the cluster as seen through the witness and the survivor. A question to a host that is cut off would take long to fail.
 func (s *site) askSurvivor() *cluster {
-	return &cluster{etc: s.etc, token: s.token, hosts: []*machine{s.survivor}}
+	return &cluster{witness: s.witness, etc: s.etc, token: s.token, hosts: []*machine{s.survivor}}
 }
 
 // showJournals logs the state of the leases and the agents' last messages if the test has failed.

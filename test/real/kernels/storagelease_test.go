@@ -56,7 +56,7 @@ func TestStorageLease(t *testing.T) {
 }
 
 // beyondProof is longer than the lease and its margin. After that time, a wrong revocation would have happened.
-const beyondProof = 30 * time.Second
+func (s *site) beyondProof() time.Duration { return s.term + 20*time.Second }
 
 // cutShortly returns the cables as soon as the lease has expired, which leaves the master's margin.
 func (s *site) cutShortly(t *testing.T) {
@@ -77,7 +77,7 @@ func (s *site) rebootSwitch(t *testing.T) {
 	boot, survivorBoot := s.victim.bootID(t), s.survivor.bootID(t)
 	cut := s.setSwitch(t, "down", "mgmt", "storage")
 	s.awaitClosedGate(t, cut)
-	s.keepState(t, time.Until(cut.Add(beyondProof)))
+	s.keepState(t, time.Until(cut.Add(s.beyondProof())))
 	s.setSwitch(t, "up", "mgmt", "storage")
 	s.awaitResumption(t, boot)
 	s.checkNotProved(t, s.survivor, survivorBoot)
@@ -152,7 +152,7 @@ func (s *site) killAgentAndRebootNAS(t *testing.T) {
 		systemctl kill --signal=KILL havend`, dropIn)
 	s.ganesha.kill()
 	must.NoError(t, s.server.switchPower(false))
-	s.keepState(t, beyondProof)
+	s.keepState(t, s.beyondProof())
 	s.ganesha.start(t)
 	must.NoError(t, s.server.switchPower(true))
 	s.server.await(t, "systemctl is-active nfs-server")
@@ -406,7 +406,7 @@ func (s *site) returnAfterProof(t *testing.T, proved time.Time, writes []uint32)
 	t.Helper()
 	s.victim.setCables(t, "up", "storage")
 	s.victim.await(t, "busybox ping -c 1 10.79.0.1 && busybox ping -c 1 "+s.server.storageAddress())
-	s.keepState(t, beyondProof)
+	s.keepState(t, s.beyondProof())
 	s.returnManagement(t)
 	s.checkSilentSince(t, proved, 1)
 	if now := s.oldWrites(t); !slices.Equal(now, writes) {
