@@ -34,17 +34,18 @@ func GuestRecord(s *ledger.State, id haven.VMID, asker HostBoot, in *Input, cfg 
 	return r
 }
 
-// restartedSenderWait is how long after its restart a VM may not have resumed its work as another guest's client.
+// restartedSenderWait is how long after its restart a VM is taken to be booting, if its host cannot tell.
 const restartedSenderWait = 5 * time.Minute
 
-// AbsentSenders returns the MAC addresses of the cluster's VMs from which other guests can expect no traffic now,
-// because they are down or paused, do not work, or have just restarted.
-func AbsentSenders(s *ledger.State, in *Input) map[string]bool {
-	absent := map[string]bool{}
-	// A copy of a definition has the same addresses, so one VM that can send is enough.
-	note := func(mac string, isAbsent bool) {
+// AbsentSenders returns the MAC addresses of the cluster's VMs from which other guests can expect no traffic now.
+func AbsentSenders(s *ledger.State, in *Input) map[string]gueststatus.Absence {
+	absent := map[string]gueststatus.Absence{}
+	// A copy of a definition has the same addresses, so the VM that is closest to sending counts.
+	note := func(mac string, why gueststatus.Absence) {
 		others, known := absent[mac]
-		absent[mac] = isAbsent && (others || !known)
+		if !known || others == gueststatus.Gone || why == "" {
+			absent[mac] = why
+		}
 	}
 	listed := map[haven.VMID]bool{}
 	for host, view := range in.Hosts {
@@ -54,9 +55,12 @@ func AbsentSenders(s *ledger.State, in *Input) map[string]bool {
 				continue
 			}
 			listed[info.ID] = true
-			isAbsent := !mayExecute(info, vm) || cannotSendFrom(s, host, info.ID, in) || (vm != nil && isUnavailable(vm, in))
+			why := absenceOf(s, vm, in)
+			if why == "" && (!mayExecute(info, vm) || cannotSendFrom(s, host, info.ID, in)) {
+				why = gueststatus.Gone
+			}
 			for mac := range strings.FieldsSeq(info.MACs) {
-				note(mac, isAbsent)
+				note(mac, why)
 			}
 		}
 	}
@@ -64,13 +68,46 @@ func AbsentSenders(s *ledger.State, in *Input) map[string]bool {
 		if listed[id] {
 			continue
 		}
-		isAbsent := isUnavailable(vm, in) || cannotSendFrom(s, vm.Owner, id, in)
 		for _, mac := range vm.Baseline.MACs {
-			note(mac, isAbsent)
+			note(mac, absenceOf(s, vm, in))
 		}
 	}
-	maps.DeleteFunc(absent, func(_ string, isAbsent bool) bool { return !isAbsent })
+	maps.DeleteFunc(absent, func(_ string, why gueststatus.Absence) bool { return why == "" })
 	return absent
+}
+
+// absenceOf returns why a VM of the ledger cannot send. It is empty if the VM can, or if vm is nil.
+func absenceOf(s *ledger.State, vm *ledger.VM, in *Input) gueststatus.Absence {
+	switch {
+	case vm == nil:
+		return ""
+	case isReturning(s, vm, in):
+		return gueststatus.Returning
+	case isUnavailable(vm, in), cannotSendFrom(s, vm.Owner, vm.ID, in):
+		return gueststatus.Gone
+	}
+	return ""
+}
+
+// isReturning reports whether a VM is waiting for its restart, is still booting after it, or is about to be migrated
+// because it is cut off.
+func isReturning(s *ledger.State, vm *ledger.VM, in *Input) bool {
+	v := vm.CurrentVerification()
+	switch {
+	case vm.Desired != ledger.DesiredRunning, s.WaitsForStartRequest(vm):
+		return false
+	case !vm.Runs(), mayHaveFailed(s, vm.Owner, in):
+		return true
+	case v == nil, v.Result == gueststatus.ResultFails:
+		return false
+	case v.Result == gueststatus.ResultCutOff:
+		return v.Earlier == nil
+	case v.Move != gueststatus.Restarted && !v.Booting:
+		return false
+	}
+	report, _ := in.Hosts[vm.Owner].GuestReport(vm.ID)
+	booted := report.Booted && report.Epoch == vm.Epoch
+	return !booted && (v.Open() || in.Now.Sub(v.BegunAt) < restartedSenderWait)
 }
 
 // mayExecute reports whether a VM that a host lists may be executing. vm is the ledger's record, or nil.
@@ -85,28 +122,24 @@ func mayExecute(info haven.VMInfo, vm *ledger.VM) bool {
 	}
 }
 
-// cannotSendFrom reports whether a host may have failed, or says that a guest does not work.
-func cannotSendFrom(s *ledger.State, host haven.HostID, id haven.VMID, in *Input) bool {
-	view := in.Hosts[host]
-	if !view.Connected {
-		h := s.Hosts[host]
-		return h != nil && h.Incident != ""
-	}
-	report, _ := view.GuestReport(id)
-	// Of two guests that have stayed in place and lost each other, either may be the one that is cut off.
-	return report.Status.State == gueststatus.NotWorking && report.Status.Reason != gueststatus.CutOff
+// mayHaveFailed reports whether a host has an open incident, and is not connected to the master.
+func mayHaveFailed(s *ledger.State, host haven.HostID, in *Input) bool {
+	h := s.Hosts[host]
+	return h != nil && h.Incident != "" && !in.Hosts[host].Connected
 }
 
-// isUnavailable reports whether a VM of the ledger is down, has lost a network, or has not recovered from its move.
+// cannotSendFrom reports whether a host may have failed, or says that a guest does not work.
+func cannotSendFrom(s *ledger.State, host haven.HostID, id haven.VMID, in *Input) bool {
+	report, _ := in.Hosts[host].GuestReport(id)
+	// Of two guests that have stayed in place and lost each other, either may be the one that is cut off.
+	isFaulty := report.Status.State == gueststatus.NotWorking && report.Status.Reason != gueststatus.CutOff
+	return isFaulty || mayHaveFailed(s, host, in)
+}
+
+// isUnavailable reports whether a VM of the ledger is down, has lost a network, or has not worked since its move.
+// One that is still cut off after its one migration is available, because the fault may be with its peer.
 func isUnavailable(vm *ledger.VM, in *Input) bool {
+	lostNetworks := in.Networks.Down(vm.Facts.Needs.GuestNetworks(), vm.Owner)
 	v := vm.CurrentVerification()
-	switch {
-	case !vm.Runs(), len(in.Networks.Down(vm.Facts.Needs.GuestNetworks(), vm.Owner)) > 0:
-		return true
-	case v == nil:
-		return false
-	case v.Result == gueststatus.ResultCutOff, v.Result == gueststatus.ResultFails:
-		return true
-	}
-	return v.Move == gueststatus.Restarted && (v.Result == "" || in.Now.Sub(v.BegunAt) < restartedSenderWait)
+	return !vm.Runs() || len(lostNetworks) > 0 || (v != nil && v.Result == gueststatus.ResultFails)
 }

@@ -102,6 +102,12 @@ func TestAbsentSenders(t *testing.T) {
 			c.vm.Verification = &ledger.Verification{Epoch: 3, Move: how, BegunAt: now.Add(-ago), Result: result}
 		}
 	}
+	bootedIn := func(epoch haven.Epoch) func(*senderCase) {
+		return func(c *senderCase) {
+			moved(gueststatus.Restarted, 2*time.Minute, "")(c)
+			c.view.Guests = []gueststatus.Report{{VM: "client", Epoch: epoch, Booted: true}}
+		}
+	}
 	reports := func(reason gueststatus.Reason) func(*senderCase) {
 		return func(c *senderCase) {
 			c.view.Guests = []gueststatus.Report{{VM: "client", Status: gueststatus.Status{State: gueststatus.NotWorking, Reason: reason}}}
@@ -110,43 +116,60 @@ func TestAbsentSenders(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		change func(*senderCase)
-		absent bool
+		absent gueststatus.Absence
 	}{
-		{"it runs", func(*senderCase) {}, false},
-		{"it is paused", listedAs(haven.VMPaused, "user"), true},
-		{"it has crashed", listedAs(haven.VMCrashed, ""), true},
-		{"it is migrating", listedAs(haven.VMMigrating, ""), false},
-		{"it has just migrated away", listedAs(haven.VMShutOff, "migrated"), false},
-		{"a new master has no report yet", func(c *senderCase) { c.view = HostView{} }, false},
+		{"it runs", func(*senderCase) {}, ""},
+		{"it is paused", listedAs(haven.VMPaused, "user"), gueststatus.Gone},
+		{"it has crashed", listedAs(haven.VMCrashed, ""), gueststatus.Gone},
+		{"it is migrating", listedAs(haven.VMMigrating, ""), ""},
+		{"it has just migrated away", listedAs(haven.VMShutOff, "migrated"), ""},
+		{"a new master has no report yet", func(c *senderCase) { c.view = HostView{} }, ""},
 		{"its host has failed", func(c *senderCase) {
 			c.view.Connected = false
 			c.s.Hosts["h1"].Incident = "i1"
-		}, true},
+		}, gueststatus.Returning},
 		{"it waits for its restart", func(c *senderCase) {
 			c.view = HostView{}
 			c.vm.Phase = ledger.PhaseFreed
-		}, true},
+		}, gueststatus.Returning},
 		{"it is unprotected, and shut off", func(c *senderCase) {
 			clear(c.s.VMs)
 			listedAs(haven.VMShutOff, "shutdown")(c)
-		}, true},
+		}, gueststatus.Gone},
 		{"a stopped copy has its address", func(c *senderCase) {
 			c.view.RawInventory.VMs = append(c.view.RawInventory.VMs, haven.VMInfo{ID: "copy", State: haven.VMShutOff, MACs: senderMAC})
-		}, false},
-		{"it has just restarted", moved(gueststatus.Restarted, time.Minute, gueststatus.ResultCannotTell), true},
-		{"it is slow to boot", moved(gueststatus.Restarted, 8*time.Minute, ""), true},
-		{"it restarted long ago", moved(gueststatus.Restarted, time.Hour, gueststatus.ResultWorks), false},
-		{"it has just migrated", moved(gueststatus.Migrated, time.Second, ""), false},
-		{"its migration has cut it off", moved(gueststatus.Migrated, time.Hour, gueststatus.ResultCutOff), true},
-		{"its QEMU hangs", reports(gueststatus.QEMUHangs), true},
-		{"it has lost its own peer", reports(gueststatus.CutOff), false},
+		}, ""},
+		{"it has just restarted", moved(gueststatus.Restarted, time.Minute, gueststatus.ResultCannotTell), gueststatus.Returning},
+		{"it is slow to boot", moved(gueststatus.Restarted, 8*time.Minute, ""), gueststatus.Returning},
+		{"it has booted, and waits for its own traffic", bootedIn(3), ""},
+		{"it had booted before its latest restart", bootedIn(2), gueststatus.Returning},
+		{"it is stuck in its firmware", moved(gueststatus.Restarted, 11*time.Minute, gueststatus.ResultFails), gueststatus.Gone},
+		{"its user has stopped it", func(c *senderCase) { c.vm.Desired = ledger.DesiredStopped }, gueststatus.Gone},
+		{"it restarted long ago", moved(gueststatus.Restarted, time.Hour, gueststatus.ResultWorks), ""},
+		{"it has just migrated", moved(gueststatus.Migrated, time.Second, ""), ""},
+		{"its migration has cut it off", moved(gueststatus.Migrated, time.Hour, gueststatus.ResultCutOff), gueststatus.Returning},
+		{"another migration has not helped", func(c *senderCase) {
+			moved(gueststatus.Migrated, time.Hour, gueststatus.ResultCutOff)(c)
+			c.vm.Verification.Earlier = &ledger.CutOff{}
+		}, ""},
+		{"it has migrated while it boots", func(c *senderCase) {
+			moved(gueststatus.Migrated, time.Second, "")(c)
+			c.vm.Verification.Booting = true
+		}, gueststatus.Returning},
+		{"nothing will restart it", func(c *senderCase) {
+			c.view = HostView{}
+			c.vm.Phase = ledger.PhaseFreed
+			c.vm.Unprotected = true
+		}, gueststatus.Gone},
+		{"its QEMU hangs", reports(gueststatus.QEMUHangs), gueststatus.Gone},
+		{"it has lost its own peer", reports(gueststatus.CutOff), ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			c := newSenderCase()
 			tc.change(c)
 			got := AbsentSenders(c.s, &Input{Now: now, Hosts: map[haven.HostID]HostView{"h1": c.view}})
 			if got[senderMAC] != tc.absent {
-				t.Errorf("the absent senders are %v, want %t for %s", got, tc.absent, senderMAC)
+				t.Errorf("the absent senders are %v, want %q for %s", got, tc.absent, senderMAC)
 			}
 		})
 	}

@@ -23,7 +23,7 @@ func (sv *Server) ServeGuestRecords(_ context.Context, from haven.HostID, q peer
 	in := m.LastInput()
 	cfg := recovery.Config{NetworkLost: sv.d.Config.Current().Response.NetworkLost.Action}
 	answer := peer.GuestRecords{Records: make(map[haven.VMID]gueststatus.Record, len(q.VMs))}
-	var absent map[string]bool
+	var absent map[string]gueststatus.Absence
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range q.VMs {
 			answer.Records[id] = recovery.GuestRecord(s, id, recovery.HostBoot{Host: from, Boot: q.Boot}, in, &cfg)
@@ -39,16 +39,22 @@ func (sv *Server) ServeGuestRecords(_ context.Context, from haven.HostID, q peer
 }
 
 // absentAmong returns those of the given senders, and of the senders in the baselines, that are absent.
-func absentAmong(senders []string, records map[haven.VMID]gueststatus.Record, absent map[string]bool) []string {
+func absentAmong(
+	senders []string, records map[haven.VMID]gueststatus.Record, absent map[string]gueststatus.Absence,
+) map[string]gueststatus.Absence {
 	all := slices.Clone(senders)
 	for _, r := range records {
 		for _, f := range slices.Concat(r.Baseline.Flows, r.Baseline.Silent) {
 			all = append(all, f.Peers...)
 		}
 	}
-	all = slices.DeleteFunc(all, func(mac string) bool { return !absent[mac] })
-	slices.Sort(all)
-	return slices.Compact(all)
+	found := map[string]gueststatus.Absence{}
+	for _, mac := range all {
+		if why := absent[mac]; why != "" {
+			found[mac] = why
+		}
+	}
+	return found
 }
 
 // absentSenders caches recovery.AbsentSenders, which reads every VM of the cluster, for all hosts that ask within one
@@ -56,10 +62,10 @@ func absentAmong(senders []string, records map[haven.VMID]gueststatus.Record, ab
 type absentSenders struct {
 	mu   sync.Mutex
 	at   time.Time
-	macs map[string]bool // never modified
+	macs map[string]gueststatus.Absence // never modified
 }
 
-func (a *absentSenders) get(s *ledger.State, in *recovery.Input) map[string]bool {
+func (a *absentSenders) get(s *ledger.State, in *recovery.Input) map[string]gueststatus.Absence {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if time.Since(a.at) >= gueststatus.SampleInterval {

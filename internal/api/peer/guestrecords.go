@@ -23,6 +23,6 @@ type GuestRecords struct {
 	SHA string `json:"sha"`
 	// Records has an entry for each VM of the request.
 	Records map[haven.VMID]gueststatus.Record `json:"records,omitempty"`
-	// AbsentSenders are those senders of the request and of the baselines from which nothing can be expected, sorted.
-	AbsentSenders []string `json:"absent_senders,omitempty"`
+	// AbsentSenders are those senders of the request and of the baselines from which nothing can be expected now.
+	AbsentSenders map[string]gueststatus.Absence `json:"absent_senders,omitempty"`
 }

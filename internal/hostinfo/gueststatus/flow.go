@@ -47,8 +47,10 @@ type flow struct {
 	// may happen before the flow is learned slowly.
 	overdue   bool
 	surprises allowance
-	// sendersAbsent is set if most of its senders could not send at some time in the present silence.
-	sendersAbsent bool
+	// sendersAbsentUntil is the length that the present silence had when most of its senders were last absent, or 0.
+	// sendersGone is set if most of them were Gone at some time in it.
+	sendersAbsentUntil time.Duration
+	sendersGone        bool
 
 	attempts attempts
 }
@@ -60,6 +62,8 @@ type run struct {
 }
 
 func (f *flow) heard() bool { return !f.heardAt.IsZero() }
+
+func (f *flow) sendersWereAbsent() bool { return f.sendersAbsentUntil > 0 }
 
 // heardLately reports whether traffic has arrived within the flow's patience, by the real time.
 func (f *flow) heardLately(now time.Time) bool {
@@ -114,7 +118,8 @@ func (f *flow) receive(now time.Time, sender string) {
 	f.heardAt = now
 	f.silence = 0
 	f.overdue = false
-	f.sendersAbsent = false
+	f.sendersAbsentUntil = 0
+	f.sendersGone = false
 }
 
 func (f *flow) checkOverdue() {
@@ -177,21 +182,26 @@ type quietSample struct {
 	// keep is set if the flow must stay in the baseline, however long it is silent.
 	keep bool
 	// absentVMs is Input.AbsentSenders, and hostMACs is Interface.HostMACs.
-	absentVMs map[string]bool
+	absentVMs map[string]Absence
 	hostMACs  []string
 }
 
-func (q quietSample) isAbsent(mac string) bool {
-	return q.absentVMs[mac] || slices.Contains(q.hostMACs, mac)
+func (q quietSample) isGone(mac string) bool {
+	return q.absentVMs[mac] == Gone || slices.Contains(q.hostMACs, mac)
 }
+
+func (q quietSample) isAbsent(mac string) bool { return q.isGone(mac) || q.absentVMs[mac] == Returning }
 
 // miss records a sample without traffic.
 func (f *flow) miss(q quietSample) {
 	f.checkOverdue()
 	if f.senders.mostly(q.isAbsent) {
-		f.sendersAbsent = true
+		f.sendersAbsentUntil = f.silence
 	}
-	if f.sendersAbsent {
+	if f.senders.mostly(q.isGone) {
+		f.sendersGone = true
+	}
+	if f.sendersWereAbsent() {
 		f.attempts.restart(false)
 	} else {
 		f.attempts.miss(q.tried, f.silence, patience(f.gap), f.inUse)

@@ -202,7 +202,12 @@ func noRecord(_ time.Duration, in *Input)    { in.Record = Record{} }
 func networkDown(_ time.Duration, in *Input) { in.Record.NetworkDown = true }
 func exempt(_ time.Duration, in *Input)      { in.Record.Exempt = true }
 
-func clientAbsent(_ time.Duration, in *Input) { in.AbsentSenders = map[string]bool{clientVM: true} }
+func clientAbsent(_ time.Duration, in *Input) { in.AbsentSenders = map[string]Absence{clientVM: Gone} }
+
+func clientRestartsFor(d time.Duration) event {
+	restarting := func(_ time.Duration, in *Input) { in.AbsentSenders = map[string]Absence{clientVM: Returning} }
+	return when(func(at time.Duration) bool { return at <= d }, restarting)
+}
 
 func detached(_ time.Duration, in *Input) {
 	i := &in.Sample.Interfaces[0]

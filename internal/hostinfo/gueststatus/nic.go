@@ -56,6 +56,9 @@ func (n *nic) isWatched() bool { return n.unwatched < staleSamples }
 // isUnobservable reports whether there is no point in waiting for its frames.
 func (n *nic) isUnobservable() bool { return n.unwatched >= blindSamples }
 
+// hadTimeToBoot reports whether the guest's first frame is so long ago that its traffic should be back.
+func (n *nic) hadTimeToBoot() bool { return n.sinceFirstFrame >= bootAllowance+minPatience }
+
 func (n *nic) detachedStatus() Status {
 	status := fails(Detached, n.problem)
 	status.Fix = n.fix

@@ -100,7 +100,7 @@ func TestReportsKeepTheirPromises(t *testing.T) {
 	traffic := []event{all(), pinged, syslog, sendsARP, talks(IPv6, clientVM), talks(IPv4, laptop)}
 	conditions := []event{
 		all(), all(), all(), resets, hangs, detached, paused, migrates, noMaster, unwatched, noSample, noInterface, networkDown,
-		clientAbsent, exempt,
+		clientAbsent, clientRestartsFor(time.Hour), exempt,
 	}
 	encode := func(t *rapid.T, r Report) string {
 		text, err := json.Marshal(r)

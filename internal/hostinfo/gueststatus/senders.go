@@ -13,6 +13,17 @@ const (
 	recentSenders = 12
 )
 
+// Absence is the reason why no traffic can be expected from a VM now. It is empty for one that can send.
+type Absence string
+
+// The reasons for an absence.
+const (
+	// Gone is a VM that is stopped, paused or faulty, or that runs on the same host as the guest in question.
+	Gone Absence = "gone"
+	// Returning is a VM that Haven is bringing back, by a restart or a migration, so its traffic should return.
+	Returning Absence = "returning"
+)
+
 // senders finds the main senders of a flow.
 type senders struct {
 	// main is Flow.Peers. It is replaced, and never modified.

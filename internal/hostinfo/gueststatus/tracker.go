@@ -28,9 +28,8 @@ type Input struct {
 	// may then be down as a whole, so silence proves nothing about one guest.
 	Record   Record
 	NoMaster bool
-	// AbsentSenders has MAC addresses from which nothing can be expected from beyond the host: those of the host's own
-	// VMs, and those of VMs elsewhere that are down or have just restarted.
-	AbsentSenders map[string]bool
+	// AbsentSenders has the MAC addresses of VMs from which nothing can be expected from beyond the host.
+	AbsentSenders map[string]Absence
 }
 
 const (
@@ -94,6 +93,7 @@ func (t *Tracker) Step(now time.Time, in Input) Report {
 	}
 	report := t.report(in.Record, status)
 	report.Reached = t.reached(now)
+	report.Booted = in.Record.Move == Restarted && slices.ContainsFunc(t.nics, (*nic).hadTimeToBoot)
 	report.Baseline = t.baseline(in.Record)
 	return report
 }
@@ -213,7 +213,7 @@ func (t *Tracker) addTraffic(now time.Time, elapsed time.Duration, in Input) {
 		if seen.Attached == haven.No {
 			watched = 0
 		}
-		silenceHasCause := in.Record.NetworkDown || (booting && n.sinceFirstFrame < bootAllowance+minPatience)
+		silenceHasCause := in.Record.NetworkDown || (booting && !n.hadTimeToBoot())
 		if silenceHasCause {
 			n.excuseSilence()
 		}

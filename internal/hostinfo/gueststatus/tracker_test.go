@@ -134,6 +134,7 @@ func TestTrafficThatStopsInPlace(t *testing.T) {
 		{"it reboots and finds no client", pinged, all(atSeconds([]int{5}, resets), after(time.Minute, sendsARP)), 0, Path{}},
 		{"the VM that it polls stops", talks(IPv4, clientVM), all(sendsARP, clientAbsent), 0, Path{}},
 		{"the VM that it polls boots slowly", talks(IPv4, clientVM), all(sendsARP, atSeconds([]int{20}, clientAbsent)), 0, Path{}},
+		{"the VM that it polls fails over", talks(IPv4, clientVM), all(sendsARP, clientRestartsFor(time.Minute)), 0, Path{}},
 		{"its IPv6 client leaves, and it sends ARP", talks(IPv6, router), sendsARP, 0, Path{}},
 		{"it logs between checks 90 s apart", all(syslog, every(90*time.Second, pinged)), all(syslog, every(90*time.Second, pinged)), 0, Path{}},
 		{"it keeps polling", pinged, syslog, 80 * time.Second, v4},

@@ -15,6 +15,8 @@ const (
 	bootAllowance = 70 * time.Second
 	// firstFrameWithin is how long a guest that boots may send nothing.
 	firstFrameWithin = 10 * time.Minute
+	// senderReturnWait is how long a verification waits for senders that are Returning.
+	senderReturnWait = 10 * time.Minute
 	// answerWait is how long a verification waits for a frame from a migrated guest that traffic reaches.
 	answerWait = 2 * time.Minute
 	// blindSamples is how long a verification waits for frames that the host cannot see.
@@ -217,7 +219,7 @@ func (t *Tracker) compareFlows(r Record) Outcome {
 	case arrived:
 		return Outcome{Result: ResultWorks, Detail: "its traffic reaches it as before"}
 	case excused:
-		return cannotTell("its traffic came from its new host, or from VMs that are now there, are down or have just restarted")
+		return cannotTell("its traffic came from its new host, or from VMs that are now there or do not work")
 	case noFlow:
 	}
 	if r.Baseline.InUse() {
@@ -241,11 +243,11 @@ func (t *Tracker) stateOf(n *nic, f *flow, r Record) flowState {
 		return arrived
 	case n.isUnobservable():
 		return unobservable
-	case f.sendersAbsent && waited < minPatience:
+	case f.sendersGone && waited < minPatience:
 		return excusedWaiting
-	case f.sendersAbsent:
+	case f.sendersGone, f.sendersAbsentUntil > senderReturnWait:
 		return excused
-	case waited < limit:
+	case waited < limit, f.silence-f.sendersAbsentUntil < patience(f.gap):
 		return awaited
 	}
 	return missing
@@ -257,7 +259,7 @@ func (t *Tracker) stateWithoutAnswer(n *nic, f *flow) flowState {
 	switch {
 	case n.isUnobservable():
 		return unobservable
-	case f.silence >= patience(f.gap) && !f.sendersAbsent:
+	case f.silence >= patience(f.gap) && !f.sendersWereAbsent():
 		return abandoned
 	case t.watched < answerWait:
 		return awaited

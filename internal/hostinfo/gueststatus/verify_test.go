@@ -62,6 +62,16 @@ func TestVerification(t *testing.T) {
 		{"its services take 95 s", pinged, Restarted, all(boots, after(110*second, pinged)), ResultWorks, Path{}, 115 * second, "as before"},
 		{"its firmware takes 9 min", pinged, Restarted, after(9*minute, pinged), ResultWorks, Path{}, 545 * second, "as before"},
 		{"it boots and is cut off", pinged, Restarted, boots, ResultCutOff, v4, 2 * minute, "since its restart"},
+		{
+			"its client restarts too, and returns", talks(IPv4, clientVM), Restarted,
+			all(boots, clientRestartsFor(4*minute), after(4*minute+20*second, talks(IPv4, clientVM))),
+			ResultWorks,
+			Path{},
+			265 * second, "as before",
+		},
+		{"its client has booted in vain", talks(IPv4, clientVM), Restarted, all(boots, clientRestartsFor(minute)), ResultCutOff, v4, 2 * minute, "restart"},
+		{"its client boots later, in vain", talks(IPv4, clientVM), Restarted, all(boots, clientRestartsFor(4*minute)), ResultCutOff, v4, 270 * second, "restart"},
+		{"its client finds no host", talks(IPv4, clientVM), Restarted, all(boots, clientRestartsFor(time.Hour)), ResultCannotTell, Path{}, 610 * second, "VMs that"},
 		{"it never sends", pinged, Restarted, all(), ResultFails, Path{}, 605 * second, "firmware"},
 		{"it never sends, and is pinged", pinged, Restarted, receives(IPv4, router), ResultFails, Path{}, 605 * second, "firmware"},
 		{"it resets each minute", pinged, Restarted, all(every(minute, resets), every(20*second, broadcasts)), ResultFails, Path{}, 5 * minute, "resetting"},
@@ -290,4 +300,15 @@ func TestGuestThatFreezesInItsMigrationFailsUntilItSends(t *testing.T) {
 	h.run(SampleInterval, pinged)
 	h.wantStatus(Working, "")
 	h.wantResult(ResultWorks, Path{})
+}
+
+func TestRestartedGuestHasBootedAfterItsAllowance(t *testing.T) {
+	h := busyHost(t, pinged)
+	h.move(Restarted)
+	booted := func(r Report) bool { return r.Booted }
+	h.run(5 * time.Minute)
+	if booted(h.report) {
+		t.Fatal("a guest that has sent nothing has booted")
+	}
+	wantBetween(t, "the boot", h.until(booted, broadcasts), 100*time.Second, 105*time.Second)
 }

@@ -73,9 +73,10 @@ func (w *Watcher) runRound(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
-	absent := map[string]bool{}
-	for _, mac := range slices.Concat(local, w.records.AbsentSenders) {
-		absent[mac] = true
+	absent := map[string]gueststatus.Absence{}
+	maps.Copy(absent, w.records.AbsentSenders)
+	for _, mac := range local {
+		absent[mac] = gueststatus.Gone
 	}
 	next := &round{at: time.Now()}
 	for _, id := range ids {

@@ -39,7 +39,7 @@ type site struct {
 	// stuck, if set, blocks the observer until it is closed, whatever its context says.
 	stuck       chan struct{}
 	records     map[haven.VMID]gueststatus.Record
-	absent      []string
+	absent      map[string]gueststatus.Absence
 	masterHangs bool
 
 	sampled     []haven.VMID
@@ -295,7 +295,7 @@ func TestVerificationOfAGuestWithoutTraffic(t *testing.T) {
 	}{
 		{"it is cut off", func(*site) {}, gueststatus.ResultCutOff},
 		{"its client is a neighbour", func(s *site) { s.inventory.VMs = append(s.inventory.VMs, neighbour) }, gueststatus.ResultCannotTell},
-		{"its client is down", func(s *site) { s.absent = []string{client} }, gueststatus.ResultCannotTell},
+		{"its client is down", func(s *site) { s.absent = map[string]gueststatus.Absence{client: gueststatus.Gone} }, gueststatus.ResultCannotTell},
 		{"the host is isolated", func(s *site) { s.masterHangs = true }, ""},
 		{"it is paused", func(s *site) { s.inventory.VMs = []haven.VMInfo{vm("web", haven.VMPaused)} }, ""},
 	} {
