@@ -174,7 +174,7 @@ func (wt *writerTracker) holdFor(s *ledger.State, c diskConflict) haven.Hold {
 // describe names a writer with its UUID, because both VMs often have the same name.
 func (wt *writerTracker) describe(s *ledger.State, w *diskid.Writer) string {
 	info, _ := wt.lastInventory(w.Host).Find(w.VM)
-	if vm := s.VMs[w.VM]; vm != nil {
+	if vm := s.RecordOf(w.VM); vm != nil {
 		info.Name = vm.Name
 	}
 	return fmt.Sprintf("%s on %s (UUID=%s)", cmp.Or(info.Name, s.Claims[w.VM].Name, "a VM"), w.Host, w.VM)

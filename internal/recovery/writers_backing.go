@@ -29,6 +29,9 @@ func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 		}
 		recorded.Set(id, other.LastHost, files, wt.now)
 	}
+	for _, other := range recordedWhere(s, func(other *ledger.VM) bool { return len(other.Facts.Needs.Backing) > 0 }) {
+		recorded.Set(other.ID, other.Owner, diskid.WritersOf(other.ID, other.Facts.Needs.Backing), wt.now)
+	}
 	for _, disk := range vm.Facts.Needs.Writes {
 		w := &diskid.Writer{VM: vm.ID, Disk: disk, Host: vm.LastHost}
 		users, inLedger := usersOf(&reported, w), usersOf(&recorded, w)

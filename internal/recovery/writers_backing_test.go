@@ -61,6 +61,19 @@ func TestTemplateOfACloneIsRefused(t *testing.T) {
 	}
 }
 
+func TestTemplateOfAnUnprotectedCloneIsRefused(t *testing.T) {
+	base := haven.WritableDisk{Name: "/srv/base.img", ID: "f1:nfs4:8::i:j"}
+	w := newWriterWorld(t, diskOnNFS)
+	clone := &ledger.VM{ID: "clone", Name: "test-clone", Owner: "b", Unprotected: true, Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped}
+	clone.Facts.Needs.Backing = []haven.WritableDisk{base}
+	w.state.Recorded = map[haven.VMID]*ledger.VM{clone.ID: clone}
+
+	err := CheckClaim(w.state, w.input(), w.cfg, w.claimOf("template", "c", base), false)
+	if want := "is a backing file of test-clone on b"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("got %v, want %q", err, want)
+	}
+}
+
 // P10: libvirt does not list the backing files of a VM that is shut off.
 func TestBackingFilesOutlastAnEditOfAStoppedClone(t *testing.T) {
 	base := haven.WritableDisk{Name: "/srv/base.img", ID: "f1:nfs4:8::i:j"}
