@@ -85,6 +85,24 @@ func (c *Config) HungShutdownUndecided() bool {
 	return !declined && slices.ContainsFunc(c.Hypervisors(), c.CanFence)
 }
 
+// latestOutletFence is how long after a shutdown Haven can still fence a host through a device without a GUID, and
+// rely on that. It trusts such a device for ten minutes from its last reading while the host was running.
+const latestOutletFence = 8 * time.Minute
+
+// HungShutdownOutlastsTrust returns the hypervisors that would need an operator after a hang in their shutdown,
+// because their first fence device is a program, which Haven no longer trusts by the time that it fences them.
+func (c *Config) HungShutdownOutlastsTrust() []haven.HostID {
+	shutdown := c.Response.Shutdown
+	if !shutdown.Fence || shutdown.RestartAfter <= latestOutletFence || c.Fencing.PulledPlug == PlugOperator {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.Hypervisors()), func(id haven.HostID) bool {
+		f := c.Hosts[id].Fencing
+		devices := slices.Concat(f.Levels...)
+		return !c.CanFence(id) || len(f.Storage) > 0 || f.Devices[devices[0]].Driver != "command"
+	})
+}
+
 // CanFence reports whether a host has a fence device, and fencing.action lets Haven use it.
 func (c *Config) CanFence(id haven.HostID) bool {
 	f := c.Hosts[id].Fencing

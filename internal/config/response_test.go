@@ -1,6 +1,8 @@
 package config
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,6 +68,22 @@ func TestVMsOfAShutDownHostRestartByDefault(t *testing.T) {
 		}
 		if got := c.Response.Shutdown; got.RestartAfter != want || got.Fence {
 			t.Errorf("%q: got %+v, want a restart after %s and no fencing", more, got, want)
+		}
+	}
+}
+
+func TestHungShutdownMustNotOutlastTheTrustInAnOutlet(t *testing.T) {
+	const outlet = "h1: {address: 10.0.0.1, fencing: {levels: [[strip]], devices: {strip: {driver: command, command: {program: /k/strip, style: fence-agents}}}}}"
+	site := strings.Replace(small, "h1: {address: 10.0.0.1, fencing: {devices: {bmc: {address: 10.1.0.1}}}}", outlet, 1)
+	for shutdown, want := range map[string][]haven.HostID{
+		"{fence: true}":                    {"h1"},
+		"{fence: true, restart_after: 5m}": nil,
+		"{fence: true, restart_after: 0s}": nil,
+		"{fence: false}":                   nil,
+	} {
+		c := load(t, site+"response: {shutdown: "+shutdown+"}\n")
+		if got := c.HungShutdownOutlastsTrust(); !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", shutdown, got, want)
 		}
 	}
 }

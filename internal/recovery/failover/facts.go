@@ -36,6 +36,9 @@ type Facts struct {
 	// HungShutdownUndecided is set if the operator has neither allowed the fencing of a host that hangs in its
 	// shutdown, nor accepted that its VMs wait.
 	HungShutdownUndecided bool
+	// HungShutdownOutlastsTrust has the hosts that would be fenced in that case only after Haven's trust in their
+	// fence device has ended.
+	HungShutdownOutlastsTrust []haven.HostID
 	// SettingsInFiles is set if the settings are in each host's haven.yaml, where no command changes them.
 	SettingsInFiles bool
 	// Stores is how many heartbeat stores are configured.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/recovery/failover"
 )
@@ -31,5 +32,13 @@ func TestUndecidedHungShutdownFailsTheCheck(t *testing.T) {
 	}
 	if !client.CauseHungShutdown.NeverStopsRoll() {
 		t.Error("it would stop a roll")
+	}
+}
+
+func TestFenceThatComesTooLateFailsTheCheck(t *testing.T) {
+	late := withReport(func(f *failover.Facts) { f.HungShutdownOutlastsTrust = []haven.HostID{"a"} })
+	r := assess(plugNotAccepted(), late, watchdogs)
+	if levelsAndCauses(r) != "blocking hung-shutdown-needs-operator" || !strings.Contains(fmt.Sprint(r.Problems), "restart_after=5m") {
+		t.Errorf("got %+v", r)
 	}
 }

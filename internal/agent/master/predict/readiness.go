@@ -100,6 +100,7 @@ func (pl *Planner) failureFacts(m *master.Term, p *placements, mayFail func(have
 	}
 	f.PlugAccepted = cfg.Fencing.PulledPlug == config.PlugOperator
 	f.HungShutdownUndecided = cfg.HungShutdownUndecided()
+	f.HungShutdownOutlastsTrust = cfg.HungShutdownOutlastsTrust()
 	pl.predict(m, func(s *ledger.State, predictor *recovery.Predictor) {
 		f.Hosts = make([]failover.Host, 0, len(pl.d.Hosts.All()))
 		for _, id := range pl.d.Hosts.All() {
