@@ -4,9 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
+	"time"
 
 	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/web"
 )
@@ -17,6 +20,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	h := countRequests(a.requests, api.Handler(api.Config{
 		Cluster: a.cfg.Current().Cluster, Routes: a.operator.API.Routes(), Sessions: a.operator.API.Sessions, Log: a.log, Refusals: a.refusals,
 		Revoked:        a.d.Credentials.CheckRevoked,
+		InFailover:     a.inFailover,
 		ViewerHandlers: map[string]http.Handler{"GET /metrics": a.d.Metrics.Handler()},
 		Open:           map[string]http.Handler{"GET /{$}": page, "GET /web/": page},
 	}))
@@ -69,4 +73,17 @@ func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 func newRequestCounter(m *prom.Metrics) *prom.Counter {
 	return m.Counter("api_requests_total", "Requests that the API answered, by route and status code.", "route", "code")
+}
+
+// inFailover reports whether a host was proved to be off so recently that its VMs may still be starting. It is false
+// on a host that has no copy of the ledger.
+func (a *Agent) inFailover() (found bool) {
+	const startsTake = 30 * time.Second
+	justProved := func(in *ledger.Incident) bool {
+		return in.Proof != nil && time.Since(in.Proof.At).Abs() < startsTake
+	}
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		found = slices.ContainsFunc(s.OpenIncidents(), justProved)
+	})
+	return found
 }

@@ -207,6 +207,8 @@ type Config struct {
 	Log      *slog.Logger
 	// Refusals logs refused requests. If it is nil, the handler creates its own.
 	Refusals *obs.Refusals
+	// InFailover reports whether the VMs of a failed host may be restarting. It may be nil.
+	InFailover func() bool
 }
 
 // Handler returns the HTTP handler for the routes. It refuses cross-origin writes from browsers, and
@@ -218,7 +220,7 @@ func Handler(c Config) http.Handler {
 	s := &server{
 		cluster: c.Cluster, sessions: c.Sessions, revoked: c.Revoked, log: c.Log, refusals: c.Refusals,
 		limiter:      ratelimit.New(time.Second/requestRate, requestBurst, maxClients),
-		localReaders: newReaders(), remoteReaders: newReaders(),
+		localReaders: newReaders(nil), remoteReaders: newReaders(c.InFailover),
 	}
 	mux := http.NewServeMux()
 	for _, r := range c.Routes {

@@ -93,6 +93,13 @@ func (q *quota) leave(l *lane) {
 	q.readers--
 }
 
+// waiting returns how many readers have entered and not left.
+func (q *quota) waiting() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.readers
+}
+
 // run calls work in its turn. It returns false if the turn does not come in time. Work may pass its context to Pause.
 func (q *quota) run(ctx context.Context, l *lane, work func(context.Context)) bool {
 	queued, cancel := context.WithTimeout(ctx, maxQueueWait)

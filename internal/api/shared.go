@@ -13,11 +13,17 @@ import (
 
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/sys/coalesce"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 const (
 	// readSpacing is how long readers gather for the next answer, from the beginning of one that they have missed.
 	readSpacing = 250 * time.Millisecond
+	// failoverSpacing is how long a crowd of readers gathers for each answer while VMs restart, so that the restarts
+	// get the CPU. Together with maxQueueWait, it is less than the 8 s after which the dashboard gives up.
+	failoverSpacing = 2 * time.Second
+	// minCrowd is how many reads must be waiting at once for that.
+	minCrowd = 8
 	// minCompressed is the size from which an answer for several readers is also kept compressed.
 	minCompressed = 8 << 10
 )
@@ -27,10 +33,12 @@ const (
 type readers struct {
 	answers coalesce.Group[question, *recordedAnswer]
 	quota   *quota
+	// inFailover is Config.InFailover, or nil for readers that do not give way to a failover.
+	inFailover func() bool
 }
 
-func newReaders() *readers {
-	rd := &readers{quota: newQuota()}
+func newReaders(inFailover func() bool) *readers {
+	rd := &readers{quota: newQuota(), inFailover: inFailover}
 	rd.answers.Spacing = readSpacing
 	return rd
 }
@@ -106,6 +114,9 @@ func (rd *readers) answer(r *http.Request, q question, h http.Handler) (*recorde
 	}
 	defer rd.quota.leave(l)
 	return rd.answers.Do(r.Context(), q, func(ctx context.Context, begin func() int) (*recordedAnswer, error) {
+		if rd.givesWay(q) && !sleep.For(ctx, failoverSpacing) {
+			return nil, errBusy()
+		}
 		answer := &recordedAnswer{head: http.Header{}}
 		answered := rd.quota.run(ctx, l, func(ctx context.Context) {
 			readers := begin()
@@ -119,6 +130,11 @@ func (rd *readers) answer(r *http.Request, q question, h http.Handler) (*recorde
 		}
 		return answer, nil
 	})
+}
+
+// givesWay reports whether an answer should wait for a failover. A forwarded read has waited on its first agent.
+func (rd *readers) givesWay(q question) bool {
+	return rd.inFailover != nil && !q.lane.forwarded && rd.quota.waiting() >= minCrowd && rd.inFailover()
 }
 
 // request returns a copy of a reader's request without what is particular to that reader.

@@ -41,6 +41,8 @@ func (tokensByRole) Token(_ context.Context, hash api.TokenHash) (api.Token, err
 type site struct {
 	handler  http.Handler
 	requests atomic.Int64
+	// inFailover is what the API is told about the cluster.
+	inFailover atomic.Bool
 }
 
 func newSite(metrics http.Handler, routes ...api.Route) *site {
@@ -50,7 +52,10 @@ func newSite(metrics http.Handler, routes ...api.Route) *site {
 	if metrics != nil {
 		c.ViewerHandlers = map[string]http.Handler{"GET /metrics": metrics}
 	}
-	return &site{handler: api.Handler(c)}
+	s := &site{}
+	c.InFailover = s.inFailover.Load
+	s.handler = api.Handler(c)
+	return s
 }
 
 // ask sends a request such as "GET /path". The last argument has the names and values of headers.
@@ -234,6 +239,26 @@ func TestAFloodOfReadsGetsAFifthOfTheTime(t *testing.T) {
 		const aFifth = 120
 		if n := view.answers.Load(); n < aFifth-5 || n > aFifth+5 || view.overlaps.Load() > 0 || refused == 0 {
 			t.Errorf("%d answers, want %d; %d overlapped, %d requests were refused", n, aFifth, view.overlaps.Load(), refused)
+		}
+	})
+}
+
+func TestACrowdOfReadersGivesWayToAFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		view := &costly{cost: 20 * time.Millisecond}
+		s := newSite(nil, route("GET /view", view.serve), route("GET /status", (&costly{}).serve))
+		s.inFailover.Store(true)
+		wantAtOnce := func(who string) {
+			begun := time.Now()
+			if w := s.ask(t.Context(), who, "GET /status"); w.Code != http.StatusOK || time.Since(begun) > 0 {
+				t.Errorf("%s got %d after %s", who, w.Code, time.Since(begun))
+			}
+		}
+		wantAtOnce("viewer") // It is alone.
+		refused := s.flood(t, 100, func(int) string { return "GET /view" }, func() { wantAtOnce(asRoot) })
+		const oneInTwoSeconds = 30
+		if n := view.answers.Load(); n > oneInTwoSeconds+2 || refused > 0 {
+			t.Errorf("%d answers, want %d; %d requests were refused", n, oneInTwoSeconds, refused)
 		}
 	})
 }
