@@ -54,9 +54,7 @@ func TestConverged(t *testing.T) {
 	// A host that drops out three times in ten minutes is rightly called unstable. The events
 	// between the failures restart every agent, which begins that count again.
 	failEach("off")
-	if played == 3 && s.removedLocks == 0 {
-		t.Error("Haven has removed no RBD lock of a host that was switched off")
-	}
+	switchedOff := played
 	play("roll", s.rollWithSlowRecovery)
 	failEach("unplug")
 	play("shutdown", s.shutDown)
@@ -64,6 +62,9 @@ func TestConverged(t *testing.T) {
 	play("blackout", s.blackout)
 	play("lost storage network", s.loseStorageNetwork)
 	play("lost management network", s.loseManagementNetwork)
+	if switchedOff == 3 && s.removedLocks == 0 {
+		t.Error("Haven has removed no RBD lock of a host that was switched off")
+	}
 	if played == 0 && !t.Failed() {
 		t.Errorf("no event matches %q", *events)
 	}
