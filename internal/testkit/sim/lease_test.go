@@ -559,6 +559,39 @@ func (g slowGate) Enforce(ctx context.Context, vms selffence.GatedVMs) (*lease.S
 	return g.Gate.Enforce(ctx, vms)
 }
 
+// A busy agent's calls time out long before those of its helper, which does much less.
+func TestHostWithLateReportsKeepsItsLease(t *testing.T) {
+	var late atomic.Bool
+	helperAnswers := func(s *sim.Scenario) {
+		onlyLeases(s)
+		wrap := s.Wrap
+		s.Wrap = func(h *sim.Host, deps *agent.Deps) {
+			if wrap != nil {
+				wrap(h, deps)
+			}
+			call := deps.EndLease
+			deps.EndLease = func(ctx context.Context, host haven.HostID, r lease.Record) (lease.Reply, error) {
+				if late.Load() {
+					return lease.Reply{Boot: r.Boot}, nil
+				}
+				return call(ctx, host, r)
+			}
+		}
+	}
+	playLeaseCases(t, []leaseCase{{name: "for six seconds", setUp: helperAnswers, script: func(d *desk) {
+		late.Store(true)
+		repair := d.BreakPath(sim.PathFault{From: d.h})
+		d.Sleep(6 * time.Second)
+		repair()
+		late.Store(false)
+		d.Sleep(20 * time.Second)
+		if ended := commitsOf[ledger.EndLease](d); len(ended) > 0 {
+			d.Broken("%d leases have ended", len(ended))
+		}
+		d.wantUndisturbed()
+	}}})
+}
+
 func TestBusyHostKeepsItsLease(t *testing.T) {
 	var slow atomic.Bool
 	busy := func(s *sim.Scenario) {

@@ -101,7 +101,9 @@ func (ws *Writers) updateVMs(inv haven.Inventory, readAt time.Time) []haven.Disk
 		default:
 		}
 	}
-	if len(ws.vms) > active {
+	// On a busy host, the process table can be as late as libvirt. Nothing then shows that a VM has stopped (P5).
+	processesUnknown := !inv.Complete && !inv.Dormant && len(inv.Processes) == 0
+	if len(ws.vms) > active && !processesUnknown {
 		// While libvirt does not answer, a VM's process shows that it still writes.
 		maps.DeleteFunc(ws.vms, func(id haven.VMID, _ *writerRecord) bool {
 			info, listed := inv.Find(id)

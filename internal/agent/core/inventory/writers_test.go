@@ -45,6 +45,10 @@ func TestWritersFollowTheInventory(t *testing.T) {
 		check("a change while it hangs", "ab", 1)
 		inv = haven.Inventory{Processes: []haven.VMID{"b"}}
 		check("only a process is left", "b", 0)
+		inv = haven.Inventory{}
+		check("the process table is late too", "b", 0)
+		inv = haven.Inventory{Complete: true}
+		check("it has stopped", "", 0)
 	})
 }
 
