@@ -106,8 +106,9 @@ func isReturning(s *ledger.State, vm *ledger.VM, in *Input) bool {
 		return false
 	}
 	report, _ := in.Hosts[vm.Owner].GuestReport(vm.ID)
-	booted := report.Booted && report.Epoch == vm.Epoch
-	return !booted && (v.Open() || in.Now.Sub(v.BegunAt) < restartedSenderWait)
+	sinceMove := in.Now.Sub(v.BegunAt)
+	booted := report.Booted && report.Epoch == vm.Epoch && sinceMove >= gueststatus.BootTime
+	return !booted && (v.Open() || sinceMove < restartedSenderWait)
 }
 
 // mayExecute reports whether a VM that a host lists may be executing. vm is the ledger's record, or nil.

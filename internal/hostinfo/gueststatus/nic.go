@@ -57,7 +57,7 @@ func (n *nic) isWatched() bool { return n.unwatched < staleSamples }
 func (n *nic) isUnobservable() bool { return n.unwatched >= blindSamples }
 
 // hadTimeToBoot reports whether the guest's first frame is so long ago that its traffic should be back.
-func (n *nic) hadTimeToBoot() bool { return n.sinceFirstFrame >= bootAllowance+minPatience }
+func (n *nic) hadTimeToBoot() bool { return n.sinceFirstFrame >= BootTime }
 
 func (n *nic) detachedStatus() Status {
 	status := fails(Detached, n.problem)

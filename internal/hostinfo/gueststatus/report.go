@@ -11,7 +11,8 @@ type Report struct {
 	// Reached has the paths on which unicast IP from beyond the host has lately reached the guest on this host. It shows
 	// that the host does not cut its guests off from them.
 	Reached []Path `json:"reached,omitempty"`
-	// Booted is set once a restarted guest has had the time to boot, so that other guests can expect its traffic.
+	// Booted is set once a restarted guest has had BootTime, so that other guests can expect its traffic. After a
+	// restart of the agent, it is set as soon as the guest sends.
 	Booted bool `json:"booted,omitempty"`
 	// Baseline is what the ledger should have. It loses no flow while the guest does not work, and is the one that the
 	// ledger has already until its verification has a final result. It is nil until the host has watched the guest for

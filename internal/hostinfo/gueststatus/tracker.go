@@ -93,9 +93,14 @@ func (t *Tracker) Step(now time.Time, in Input) Report {
 	}
 	report := t.report(in.Record, status)
 	report.Reached = t.reached(now)
-	report.Booted = in.Record.Move == Restarted && slices.ContainsFunc(t.nics, (*nic).hadTimeToBoot)
+	report.Booted = in.Record.Move == Restarted && t.hasBooted()
 	report.Baseline = t.baseline(in.Record)
 	return report
+}
+
+// hasBooted returns Report.Booted. A guest that was found running may have sent its first frame at any earlier time.
+func (t *Tracker) hasBooted() bool {
+	return slices.ContainsFunc(t.nics, (*nic).hadTimeToBoot) || (t.foundRunning && t.boot.hasSent)
 }
 
 // followEpoch begins again if the VM has been restarted on this host between two samples.

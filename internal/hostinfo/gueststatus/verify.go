@@ -13,6 +13,8 @@ const (
 	// bootAllowance is added to a flow's patience after the first frame of a boot, which may be the firmware's. For the
 	// busiest flows, that leaves 20 s of two minutes in which to begin a migration.
 	bootAllowance = 70 * time.Second
+	// BootTime is how long after its first frame a guest should have its busiest traffic again.
+	BootTime = bootAllowance + minPatience
 	// firstFrameWithin is how long a guest that boots may send nothing.
 	firstFrameWithin = 10 * time.Minute
 	// senderReturnWait is how long a verification waits for senders that are Returning.

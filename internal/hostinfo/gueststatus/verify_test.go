@@ -311,4 +311,7 @@ func TestRestartedGuestHasBootedAfterItsAllowance(t *testing.T) {
 		t.Fatal("a guest that has sent nothing has booted")
 	}
 	wantBetween(t, "the boot", h.until(booted, broadcasts), 100*time.Second, 105*time.Second)
+
+	h.restartAgent()
+	wantBetween(t, "the boot for a new agent", h.until(booted, broadcasts), 0, 2*SampleInterval)
 }
