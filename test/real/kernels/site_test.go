@@ -128,6 +128,7 @@ func (s *site) begin(t *testing.T, kernel string, victimIsMaster bool) {
 	s.awaitVoters(t)
 	if victim := s.hosts[slices.IndexFunc(s.hosts, func(h *machine) bool { return h.kernel == kernel })]; victim != s.victim {
 		s.victim, s.survivor = victim, s.others(victim)[0]
+		s.makeMaster(t, s.survivor) // One emulated CPU is hardly enough for a master and two starts.
 		s.replaceVMs(t)
 	}
 	master := s.survivor
