@@ -65,7 +65,7 @@ func (g *trafficSite) route() string {
 }
 
 func (g *trafficSite) marked() (hosts string) {
-	for _, mark := range MarkedHosts(g.state) {
+	for _, mark := range MarkedHosts(g.state, &Input{}) {
 		hosts += string(mark.Host)
 	}
 	return hosts

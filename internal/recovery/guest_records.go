@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -96,7 +97,7 @@ func isReturning(s *ledger.State, vm *ledger.VM, in *Input) bool {
 	switch {
 	case vm.Desired != ledger.DesiredRunning, s.WaitsForStartRequest(vm):
 		return false
-	case !vm.Runs(), mayHaveFailed(s, vm.Owner, in):
+	case !vm.Runs(), mayBeDown(s, vm.Owner, in):
 		return true
 	case v == nil, v.Result == gueststatus.ResultFails:
 		return false
@@ -123,18 +124,23 @@ func mayExecute(info haven.VMInfo, vm *ledger.VM) bool {
 	}
 }
 
-// mayHaveFailed reports whether a host has an open incident, and is not connected to the master.
-func mayHaveFailed(s *ledger.State, host haven.HostID, in *Input) bool {
-	h := s.Hosts[host]
-	return h != nil && h.Incident != "" && !in.Hosts[host].Connected
+// mayBeDown reports whether a host is not connected to the master, and may have failed or shut down.
+func mayBeDown(s *ledger.State, host haven.HostID, in *Input) bool {
+	h, view := s.Hosts[host], in.Hosts[host]
+	if h == nil || view.Connected {
+		return false
+	}
+	// A new master may have no report of a healthy host yet, and a stopped agent leaves its VMs running.
+	runsItsVMs := slices.Contains([]haven.Verdict{"", haven.VerdictHealthy, haven.VerdictStopped}, view.Verdict)
+	return h.Incident != "" || !runsItsVMs
 }
 
-// cannotSendFrom reports whether a host may have failed, or says that a guest does not work.
+// cannotSendFrom reports whether a host may be down, or says that a guest does not work.
 func cannotSendFrom(s *ledger.State, host haven.HostID, id haven.VMID, in *Input) bool {
 	report, _ := in.Hosts[host].GuestReport(id)
 	// Of two guests that have stayed in place and lost each other, either may be the one that is cut off.
 	isFaulty := report.Status.State == gueststatus.NotWorking && report.Status.Reason != gueststatus.CutOff
-	return isFaulty || mayHaveFailed(s, host, in)
+	return isFaulty || mayBeDown(s, host, in)
 }
 
 // isUnavailable reports whether a VM of the ledger is down, has lost a network, or has not worked since its move.

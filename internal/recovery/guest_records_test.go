@@ -128,6 +128,9 @@ func TestAbsentSenders(t *testing.T) {
 			c.view.Connected = false
 			c.s.Hosts["h1"].Incident = "i1"
 		}, gueststatus.Returning},
+		{"its host has not returned from a shutdown", func(c *senderCase) { c.view = HostView{Verdict: haven.VerdictShutdown} }, gueststatus.Returning},
+		{"its host is silent after a blackout", func(c *senderCase) { c.view = HostView{Verdict: haven.VerdictUnknown} }, gueststatus.Returning},
+		{"its agent is stopped", func(c *senderCase) { c.view = HostView{Verdict: haven.VerdictStopped} }, ""},
 		{"it waits for its restart", func(c *senderCase) {
 			c.view = HostView{}
 			c.vm.Phase = ledger.PhaseFreed

@@ -121,7 +121,7 @@ func (w *world) showGuests() {
 		}
 	}
 	for _, id := range s.HostIDs() {
-		for _, mark := range MarksOf(s, s.Hosts[id]) {
+		for _, mark := range MarksOf(s, in, s.Hosts[id]) {
 			w.log("mark   %s: %s", id, mark.reason())
 		}
 		for _, vm := range s.AwaitedGuests(s.Hosts[id]) {

@@ -41,7 +41,7 @@ func (c CutOffHost) reason() string {
 type cutOffHosts []CutOffHost
 
 // findCutOffHosts returns the hosts on which a guest is cut off now, and those that have a mark.
-func findCutOffHosts(s *ledger.State) cutOffHosts {
+func findCutOffHosts(s *ledger.State, in *Input) cutOffHosts {
 	var all cutOffHosts
 	for _, vm := range s.VMs {
 		if cut := vm.CurrentCutOff(); cut != nil {
@@ -50,7 +50,7 @@ func findCutOffHosts(s *ledger.State) cutOffHosts {
 		}
 	}
 	slices.SortFunc(all, func(a, b CutOffHost) int { return cmp.Compare(a.Problem, b.Problem) })
-	all = append(MarkedHosts(s), all...)
+	all = append(MarkedHosts(s, in), all...)
 	slices.SortStableFunc(all, func(a, b CutOffHost) int {
 		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Network.String(), b.Network.String()))
 	})
@@ -58,18 +58,18 @@ func findCutOffHosts(s *ledger.State) cutOffHosts {
 }
 
 // MarkedHosts returns the marks of all hosts, sorted by host.
-func MarkedHosts(s *ledger.State) (all []CutOffHost) {
+func MarkedHosts(s *ledger.State, in *Input) (all []CutOffHost) {
 	for _, id := range s.HostIDs() {
-		all = append(all, MarksOf(s, s.Hosts[id])...)
+		all = append(all, MarksOf(s, in, s.Hosts[id])...)
 	}
 	return all
 }
 
 // MarksOf describes each path from which a host has cut off a guest that has left it since.
-func MarksOf(s *ledger.State, h *ledger.Host) (all []CutOffHost) {
+func MarksOf(s *ledger.State, in *Input, h *ledger.Host) (all []CutOffHost) {
 	for _, mark := range markedPaths(h) {
 		c := CutOffHost{Host: h.ID, Network: mark.Path.Network, Problem: mark.VMName + " was cut off from " + pathText(mark.Path)}
-		if vm := guestToTestWith(s, h.ID, mark); vm != nil {
+		if vm := guestToTestWith(s, in, h.ID, mark); vm != nil {
 			c.Test = migrateCommand(vm, h.ID)
 		}
 		all = append(all, c)
@@ -101,12 +101,15 @@ func lastMarkedAt(h *ledger.Host, path gueststatus.Path) (at time.Time) {
 	return at
 }
 
-// guestToTestWith returns a VM on another host that has traffic on the path of a mark, or nil. It prefers the VM that
-// left the mark.
-func guestToTestWith(s *ledger.State, host haven.HostID, mark ledger.CutOffMark) (found *ledger.VM) {
+// guestToTestWith returns a VM on another host that has traffic on the path of a mark, and whose needs the marked host
+// meets, or nil. It prefers the VM that left the mark.
+func guestToTestWith(s *ledger.State, in *Input, host haven.HostID, mark ledger.CutOffMark) (found *ledger.VM) {
 	isOnPath := func(f gueststatus.Flow) bool { return includes(mark.Path, f.Path) }
 	suits := func(vm *ledger.VM) bool {
-		return vm != nil && vm.Runs() && vm.Owner != host && slices.ContainsFunc(vm.Baseline.Flows, isOnPath)
+		if vm == nil || !vm.Runs() || vm.Owner == host {
+			return false
+		}
+		return slices.ContainsFunc(vm.Baseline.Flows, isOnPath) && len(unmetBy(vm, []haven.HostID{host}, *in)) == 0
 	}
 	if suits(s.VMs[mark.VM]) {
 		return s.VMs[mark.VM]
@@ -224,7 +227,7 @@ func (all cutOffHosts) markedProblems(s *ledger.State, vm *ledger.VM, cfg *Confi
 // cutOffHosts returns the result of findCutOffHosts, which is computed at most once in each step.
 func (sc *stepContext) cutOffHosts(s *ledger.State) cutOffHosts {
 	if sc.foundCutOffHosts == nil {
-		sc.foundCutOffHosts = new(findCutOffHosts(s))
+		sc.foundCutOffHosts = new(findCutOffHosts(s, &sc.in))
 	}
 	return *sc.foundCutOffHosts
 }

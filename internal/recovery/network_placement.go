@@ -122,7 +122,7 @@ func withReasons(first, more map[haven.HostID]string) map[haven.HostID]string {
 
 // addNetworks ranks the hosts for each VM as a restart would. VMs with the same networks share their maps.
 func (o *PlanningInput) addNetworks(s *ledger.State, in *Input, cfg *Config) {
-	state, cutOffHosts := in.Networks, findCutOffHosts(s)
+	state, cutOffHosts := in.Networks, findCutOffHosts(s, in)
 	first := map[string]*vmrestart.PlanVM{}
 	for i := range o.VMs {
 		vm, record := &o.VMs[i], s.VMs[o.VMs[i].ID]

@@ -27,7 +27,7 @@ func (o PlanningInput) Balance(s *ledger.State, in Input, cfg Config, failures i
 	for _, h := range o.Hosts {
 		b.Hosts = append(b.Hosts, balanceHost(h, in.Hosts[h.ID], cfg))
 	}
-	lacking, cutOffHosts := hostsLacking(in), findCutOffHosts(s)
+	lacking, cutOffHosts := hostsLacking(in), findCutOffHosts(s, &in)
 	for _, want := range o.VMs {
 		vm := s.VMs[want.ID]
 		if lacks := withStorage(unmetBy(vm, lacking, in), vm, lacking, in); len(lacks) > 0 {

@@ -82,7 +82,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		f.LowStorages = recovery.LowStorages(s, in)
 		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, policy), Separable: recovery.SeparableNeighbours(s, in, policy)}
-		f.Networks.Marked = recovery.MarkedHosts(s)
+		f.Networks.Marked = recovery.MarkedHosts(s, in)
 	})
 	if p != nil {
 		f.Networks.Offline = p.offline

@@ -59,7 +59,7 @@ func (r *viewBuilder) describedHost(id haven.HostID, newest *ledger.Incident) cl
 		in := r.bareIncident(newest)
 		latest = &in
 	}
-	v.GuestNetworks, v.CutOffMarks = r.vw.guestNetworks(id), cutOffMarks(r.s, r.s.Hosts[id])
+	v.GuestNetworks, v.CutOffMarks = r.vw.guestNetworks(id), r.vw.cutOffMarks(r.s, r.s.Hosts[id])
 	v.Summary, v.ExplanationText, v.HoldText = r.facts.OfHost(v, latest), v.Explanation, holdText(r.s, v.Hold)
 	v.QuarantineText, v.WrongDeviceText, v.Devices = v.Quarantine, v.WrongDevice, DescribeDevices(v.Devices)
 	return v

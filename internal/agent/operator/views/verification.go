@@ -56,11 +56,12 @@ func (vw *Views) awaitedGuests(s *ledger.State, h *ledger.Host) (all []client.Aw
 }
 
 // cutOffMarks returns the marks of a host, which may be nil.
-func cutOffMarks(s *ledger.State, h *ledger.Host) (all []client.CutOffMark) {
-	if h == nil {
+func (vw *Views) cutOffMarks(s *ledger.State, h *ledger.Host) (all []client.CutOffMark) {
+	if h == nil || len(h.CutOffMarks) == 0 {
 		return nil
 	}
-	for _, mark := range recovery.MarksOf(s, h) {
+	in, _ := vw.recoveryFacts()
+	for _, mark := range recovery.MarksOf(s, in, h) {
 		all = append(all, client.CutOffMark{Network: mark.Network.String(), Problem: mark.Problem, Test: mark.Test})
 	}
 	return all
