@@ -14,7 +14,6 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/sys/sleep"
-	"github.com/haven-ha/haven/storagebeat"
 )
 
 const (
@@ -118,16 +117,6 @@ func (fc *Fencer) agentReports(host haven.HostID) bool {
 	return rep != nil && time.Since(rep.At) < agentSilentAfter
 }
 
-// agentWritesHeartbeats reports whether a silent agent has just written to a store. It still looks after its lease
-// then, and withdraws it by itself if it reaches no master for a term.
-func (fc *Fencer) agentWritesHeartbeats(h silentHost) bool {
-	return slices.ContainsFunc(fc.d.Heartbeats.Snapshots(), func(s storagebeat.Snapshot) bool {
-		v := s.Host(h.id).Agent
-		recent := v.Age+v.Late < 2*v.Heartbeat.Interval+time.Second
-		return v.Moving == haven.Yes && !v.Undated && v.Heartbeat.Boot == h.boot && recent
-	})
-}
-
 func (fc *Fencer) probeAddresses(ctx context.Context, h silentHost) leaseProbe {
 	began := time.Now()
 	alive, err := fc.findAlive(ctx, h.id, h.storage...)
@@ -145,8 +134,10 @@ func (fc *Fencer) endLeaseThroughHelper(ctx context.Context, h silentHost) {
 	if !ok || h.lease.Revoked() || end.Serial == 0 {
 		return
 	}
-	if !sleep.For(ctx, agentCatchesUp) || fc.agentReports(h.id) || fc.agentWritesHeartbeats(h) {
-		return // A host that is only busy keeps its lease.
+	// A host that is only busy keeps its lease. An agent that writes heartbeats still looks after it, and withdraws it
+	// by itself if it reaches no master for a term.
+	if !sleep.For(ctx, agentCatchesUp) || fc.agentReports(h.id) || fc.d.Heartbeats.AgentJustWrote(h.id, h.boot) {
+		return
 	}
 	errs, err := fc.d.Consensus.Commit(ctx, end)
 	if err != nil || errs[0] != nil {

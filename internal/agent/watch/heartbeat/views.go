@@ -2,6 +2,7 @@ package heartbeat
 
 import (
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
@@ -30,6 +31,15 @@ func StoreView(s storagebeat.Snapshot) peer.StoreView {
 		v.OwnReadBack = haven.No
 	}
 	return v
+}
+
+// AgentJustWrote reports whether a store has a heartbeat that the agent of a boot wrote in about its last two intervals.
+func (hb *Stores) AgentJustWrote(host haven.HostID, boot haven.BootID) bool {
+	return slices.ContainsFunc(hb.Snapshots(), func(s storagebeat.Snapshot) bool {
+		v := s.Host(host).Agent
+		recent := v.Age+v.Late < 2*v.Heartbeat.Interval+time.Second
+		return v.Moving == haven.Yes && !v.Undated && v.Heartbeat.Boot == boot && recent
+	})
 }
 
 // HeartbeatViews returns this agent's views of other hosts' heartbeats: all those of watched hosts, and only
