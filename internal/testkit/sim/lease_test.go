@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/daemon/lease"
@@ -559,25 +560,31 @@ func (g slowGate) Enforce(ctx context.Context, vms selffence.GatedVMs) (*lease.S
 	return g.Gate.Enforce(ctx, vms)
 }
 
-// A busy agent's calls time out long before those of its helper, which does much less.
-func TestHostWithLateReportsKeepsItsLease(t *testing.T) {
-	var late atomic.Bool
-	helperAnswers := func(s *sim.Scenario) {
+// withHelperCalls is onlyLeases with a change to the master's calls to the helpers.
+func withHelperCalls(change func(fence.HelperLeaseEnd) fence.HelperLeaseEnd) func(*sim.Scenario) {
+	return func(s *sim.Scenario) {
 		onlyLeases(s)
 		wrap := s.Wrap
 		s.Wrap = func(h *sim.Host, deps *agent.Deps) {
 			if wrap != nil {
 				wrap(h, deps)
 			}
-			call := deps.EndLease
-			deps.EndLease = func(ctx context.Context, host haven.HostID, r lease.Record) (lease.Reply, error) {
-				if late.Load() {
-					return lease.Reply{Boot: r.Boot}, nil
-				}
-				return call(ctx, host, r)
-			}
+			deps.EndLease = change(deps.EndLease)
 		}
 	}
+}
+
+// A busy agent's calls time out long before those of its helper, which does much less.
+func TestHostWithLateReportsKeepsItsLease(t *testing.T) {
+	var late atomic.Bool
+	helperAnswers := withHelperCalls(func(call fence.HelperLeaseEnd) fence.HelperLeaseEnd {
+		return func(ctx context.Context, host haven.HostID, r lease.Record) (lease.Reply, error) {
+			if late.Load() {
+				return lease.Reply{Boot: r.Boot}, nil
+			}
+			return call(ctx, host, r)
+		}
+	})
 	playLeaseCases(t, []leaseCase{{name: "for six seconds", setUp: helperAnswers, script: func(d *desk) {
 		late.Store(true)
 		repair := d.BreakPath(sim.PathFault{From: d.h})
@@ -644,22 +651,14 @@ func TestNoLeaseWithoutAStoreOnTheNFSServer(t *testing.T) {
 // Nothing could open the gate if the agent died during an outage of the NAS.
 func TestNoLeaseWhileTheMasterCannotUseTheHelper(t *testing.T) {
 	var blocked atomic.Value
-	firewall := func(s *sim.Scenario) {
-		onlyLeases(s)
-		wrap := s.Wrap
-		s.Wrap = func(h *sim.Host, deps *agent.Deps) {
-			if wrap != nil {
-				wrap(h, deps)
+	firewall := withHelperCalls(func(call fence.HelperLeaseEnd) fence.HelperLeaseEnd {
+		return func(ctx context.Context, host haven.HostID, r lease.Record) (lease.Reply, error) {
+			if blocked.Load() == host {
+				return lease.Reply{}, errors.New("no route to host")
 			}
-			call := deps.EndLease
-			deps.EndLease = func(ctx context.Context, host haven.HostID, r lease.Record) (lease.Reply, error) {
-				if blocked.Load() == host {
-					return lease.Reply{}, errors.New("no route to host")
-				}
-				return call(ctx, host, r)
-			}
+			return call(ctx, host, r)
 		}
-	}
+	})
 	atDesk(t, firewall, func(d *desk) {
 		blocked.Store(d.h.ID)
 		d.Sleep(30 * time.Second)
