@@ -77,7 +77,7 @@ func TestHungShutdownMustNotOutlastTheTrustInAnOutlet(t *testing.T) {
 	site := strings.Replace(small, "h1: {address: 10.0.0.1, fencing: {devices: {bmc: {address: 10.1.0.1}}}}", outlet, 1)
 	for shutdown, want := range map[string][]haven.HostID{
 		"{fence: true}":                    {"h1"},
-		"{fence: true, restart_after: 5m}": nil,
+		"{fence: true, restart_after: 8m}": nil,
 		"{fence: true, restart_after: 0s}": nil,
 		"{fence: false}":                   nil,
 	} {

@@ -28,8 +28,8 @@ func lateFenceFinding(f Facts) finding {
 	const namedHosts = 3
 	detail := "after a hang in the shutdown of " + plain.JoinAtMost(f.HungShutdownOutlastsTrust, namedHosts) +
 		", the VMs wait for an operator, because Haven trusts a switched outlet or a fence program for only ten minutes"
-	const fix = "Let Haven fence such a host sooner: haven config set response.shutdown.restart_after=5m"
+	const fix = "Let Haven fence such a host sooner: haven config set response.shutdown.restart_after=8m"
 	x := blocking(client.CauseHungShutdown, "", detail, fix).asRisk()
-	x.fixInFiles = "In haven.yaml on every host, set response.shutdown.restart_after to 5m. Then restart the agents one at a time"
+	x.fixInFiles = "In haven.yaml on every host, set response.shutdown.restart_after to 8m. Then restart the agents one at a time"
 	return x
 }

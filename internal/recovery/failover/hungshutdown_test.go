@@ -38,7 +38,7 @@ func TestUndecidedHungShutdownFailsTheCheck(t *testing.T) {
 func TestFenceThatComesTooLateFailsTheCheck(t *testing.T) {
 	late := withReport(func(f *failover.Facts) { f.HungShutdownOutlastsTrust = []haven.HostID{"a"} })
 	r := assess(plugNotAccepted(), late, watchdogs)
-	if levelsAndCauses(r) != "blocking hung-shutdown-needs-operator" || !strings.Contains(fmt.Sprint(r.Problems), "restart_after=5m") {
+	if levelsAndCauses(r) != "blocking hung-shutdown-needs-operator" || !strings.Contains(fmt.Sprint(r.Problems), "restart_after=8m") {
 		t.Errorf("got %+v", r)
 	}
 }
