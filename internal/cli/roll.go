@@ -178,7 +178,7 @@ func (a *app) showRoll(r client.Roll) {
 	}
 	t := newTable("HOST", "STEP", "VERSION")
 	for _, h := range r.Hosts {
-		t.row([]string{string(h.Host), h.State, h.Version})
+		t.row([]string{string(h.Host), cmp.Or(h.StateText, h.State), h.Version})
 	}
 	if len(r.Hosts) > 0 {
 		a.printTable(t)
@@ -200,11 +200,14 @@ func (a *app) showRollPlan(r client.Roll) {
 	for i, h := range r.Hosts {
 		a.printWrapped("", fmt.Sprintf("%d. %s", i+1, h.Host))
 		for _, m := range h.Moves {
-			a.printWrapped("   ", m.Name+" "+cmp.Or(m.Note, fmt.Sprintf("migrates to %s and back", m.To)))
+			a.printWrapped("   ", m.Name+" "+cmp.Or(m.Note, "migrates to another host and back"))
 		}
 		for _, risk := range h.Risks {
 			a.printHanging("   Risk: ", risk)
 		}
+	}
+	if r.Detail != "" {
+		a.printWrapped("", r.Detail)
 	}
 	for _, p := range r.Problems {
 		a.printHanging("Problem: ", p)

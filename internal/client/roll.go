@@ -59,7 +59,7 @@ type Roll struct {
 	Host  haven.HostID `json:"host,omitempty"`
 	Step  string       `json:"step,omitempty"`
 	Since time.Time    `json:"since,omitzero"`
-	// Detail is what the roll waits for, or why it is paused.
+	// Detail is what the roll waits for, or why it is paused. In a plan, it counts the migrations.
 	Detail string     `json:"detail,omitempty"`
 	Hosts  []RollHost `json:"hosts,omitempty"`
 	// Problems would keep a planned roll from starting.
@@ -72,8 +72,10 @@ type Roll struct {
 type RollHost struct {
 	Host haven.HostID `json:"host"`
 	// State is waiting, done, skipped (a step of it was), or its current step.
-	State   string `json:"state"`
-	Version string `json:"version,omitempty"`
+	State string `json:"state"`
+	// StateText says what happened to it, if the roll was paused or cancelled before the host was done.
+	StateText string `json:"state_text,omitempty"`
+	Version   string `json:"version,omitempty"`
 	// Maintenance is set while the roll has it in maintenance.
 	Maintenance bool `json:"maintenance,omitempty"`
 	// Moves and Risks are only in a plan. Risks say what another failure would do while this host is out.
@@ -81,11 +83,12 @@ type RollHost struct {
 	Risks []string   `json:"risks,omitempty"`
 }
 
-// RollMove is the plan for a VM while its host is out of service. The VM migrates to To and back, or
-// else Note explains what happens.
+// RollMove is the plan for a VM while its host is out of service. If To is set, the VM migrates away and back.
+// Otherwise Note explains what happens.
 type RollMove struct {
-	VM   haven.VMID   `json:"vm"`
-	Name string       `json:"name"`
+	VM   haven.VMID `json:"vm"`
+	Name string     `json:"name"`
+	// To is a host that could take the VM now. The roll chooses the target when the migration begins.
 	To   haven.HostID `json:"to,omitempty"`
 	Note string       `json:"note,omitempty"`
 }

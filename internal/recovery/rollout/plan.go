@@ -124,6 +124,26 @@ func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (
 	return plan, problems
 }
 
+// DescribeMigrations counts the migrations of a plan, or returns "" if it has none. Some hosts may be unplanned.
+func DescribeMigrations(hosts []client.RollHost, allPlanned bool) string {
+	vms := 0
+	for _, h := range hosts {
+		for _, m := range h.Moves {
+			if m.To != "" {
+				vms++
+			}
+		}
+	}
+	if vms == 0 {
+		return ""
+	}
+	count := plain.Count(2*vms, "migration")
+	if !allPlanned {
+		count = "at least " + count
+	}
+	return fmt.Sprintf("The plan has %s: %d away and %[2]d back. Haven chooses each target when that migration begins.", count, vms)
+}
+
 // migrationRisks names the VMs whose migration was not checked, and those that could not return.
 func migrationRisks(f *Facts, host haven.HostID, moves []recovery.DrainMove) (risks []string) {
 	var unchecked, oneWay []string

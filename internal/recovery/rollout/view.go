@@ -1,13 +1,17 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // ViewRoll describes a roll for the API. r may be nil. waiting is Decision.Waiting of the roll's latest decision.
@@ -39,10 +43,63 @@ func ViewRoll(s *ledger.State, r *ledger.Rollout, waiting string) client.Roll {
 			row.State = "done"
 		case id == r.Host:
 			row.State = string(r.Step)
+			row.StateText = describeInterruption(s, r)
+		case r.State == ledger.RollCancelled:
+			row.StateText = "not started"
 		}
 		v.Hosts = append(v.Hosts, row)
 	}
 	return v
+}
+
+// describeInterruption says what happened to the host at which a roll is paused or was cancelled. It returns "" for
+// any other roll. A pause or a cancellation stops no migration, program or reboot that has begun, so the step alone
+// does not say how far the host is.
+func describeInterruption(s *ledger.State, r *ledger.Rollout) string {
+	if r.State != ledger.RollPaused && r.State != ledger.RollCancelled {
+		return ""
+	}
+	place := map[ledger.RollStep]string{
+		ledger.RollPrepare: "before its drain",
+		ledger.RollDrain:   "during its drain",
+		ledger.RollRun:     "at its program",
+		ledger.RollReboot:  "at its reboot",
+		ledger.RollReady:   "after its update",
+		ledger.RollCheck:   "at its check",
+		ledger.RollReturn:  "after its update",
+	}[r.Step]
+	parts := []string{fmt.Sprintf("%s %s", r.State, cmp.Or(place, "at the step "+string(r.Step)))}
+	switch h := s.Hosts[r.Host]; {
+	case h == nil:
+		parts = append(parts, "it was removed")
+	case r.JobFailed:
+		parts = append(parts, "that program did not report success")
+	case r.Step != ledger.RollReboot:
+	case h.Boot != r.Boot:
+		parts = append(parts, "it has rebooted")
+	default:
+		parts = append(parts, "Haven has not seen it boot again")
+	}
+	here, away := countVMsOf(s, r.Host)
+	if here > 0 && r.Step == ledger.RollDrain && r.Active() {
+		parts = append(parts, plain.Count(here, "VM")+" still on it")
+	}
+	if away > 0 {
+		parts = append(parts, plain.Count(away, "VM")+" not back yet")
+	}
+	return strings.Join(parts, "; ")
+}
+
+// countVMsOf counts the VMs that run on a host, and those that have left it and are to return.
+func countVMsOf(s *ledger.State, host haven.HostID) (here, away int) {
+	for _, vm := range s.VMs {
+		if recovery.AwayFrom(vm, host) {
+			away++
+		} else if vm.Owner == host && vm.RunsOrStarts() {
+			here++
+		}
+	}
+	return here, away
 }
 
 // ViewShutdown describes a cluster shutdown for the API. d may be nil. waiting is Decision.Waiting of the

@@ -146,6 +146,28 @@ func TestMasterDiesDuringRoll(t *testing.T) {
 	})
 }
 
+// The plan names no target, and counts the migrations that the roll then makes.
+func TestRollMakesTheMigrationsOfItsPlan(t *testing.T) {
+	vms := 60
+	if testing.Short() {
+		vms = 12
+	}
+	whenReady(t, func(s *sim.Scenario) { s.Hosts, s.VMs = 4, vms }, func(d *desk) {
+		var migrations atomic.Int64
+		d.On(func(e sim.Event) {
+			if _, begins := e.Command.(ledger.BeginMigration); begins && e.What == sim.Commit && e.Refused == nil {
+				migrations.Add(1)
+			}
+		})
+		d.expect("haven roll --reboot --dry-run", 0, fmt.Sprintf("The plan has %d migrations: %d away and %[2]d back", 2*vms, vms), "!migrates to kvm")
+		d.expect("haven roll --reboot", 0, "4 of 4 hosts completed")
+		if got := migrations.Load(); got != int64(2*vms) {
+			d.Broken("%d migrations, want %d", got, 2*vms)
+		}
+		d.wantHome(0)
+	})
+}
+
 func TestRollFaults(t *testing.T) {
 	for name, script := range map[string]func(*desk){
 		"failing program": rollWithFailingProgram, "unmovable VM": rollWithUnmovableVM, "host does not return": rollWithLostHost,
@@ -184,7 +206,7 @@ func rollWithFailingProgram(d *desk) {
 
 func rollWithUnmovableVM(d *desk) {
 	d.expect("haven vm set {vm} allowed_hosts={host}", 0)
-	d.expect("haven roll --reboot --dry-run", cli.ExitFailed, `migrates to \S+ and back`, "the quorum needs", "{vm} cannot migrate", "--stop {vm}")
+	d.expect("haven roll --reboot --dry-run", cli.ExitFailed, "migrates to another host and back", "the quorum needs", "{vm} cannot migrate", "--stop {vm}")
 	d.expect("haven roll --reboot", cli.ExitRefused, "--stop {vm}")
 	d.expect("haven roll --reboot --stop vm9", cli.ExitRefused, `no VM "vm9"`)
 	d.wantHome(0)
@@ -254,8 +276,10 @@ func rollCancelled(d *desk) {
 	d.expect("haven status", 0, "3 of 3 protected VMs running", "!maintenance off", "!would not work")
 	d.expect("haven roll pause", 0, "paused at {host}, step drain")
 	d.Sleep(20 * time.Second)
+	d.expect("haven roll status", 0, "{host} paused during its drain; 1 VM not back yet")
 	d.expect("haven roll cancel", 0, "cancelled", "!stays in maintenance")
 	d.Sleep(30 * time.Second)
+	d.expect("haven roll status", 0, "{host} cancelled during its drain", "!not back yet")
 	d.wantPrograms(0)
 	d.wantHome(0)
 }

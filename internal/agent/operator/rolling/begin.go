@@ -125,10 +125,12 @@ func (dr *Driver) planRoll(ctx context.Context, q *client.RollRequest, spec *led
 	checking.Go(func() { dr.d.Master.CheckMigrations(ctx, 0, master.OnHosts(spec.Hosts...)) })
 	plan.Problems = append(plan.Problems, dr.checkHostsCanRoll(ctx, spec.Hosts, programsOf(q))...)
 	checking.Wait()
+	allPlanned := true
 	for i, begun := 0, time.Now(); i < len(plan.Hosts) && err == nil; i++ {
 		row := &plan.Hosts[i]
 		if time.Since(begun) > planBudget {
 			row.Risks = []string{"not planned for lack of time; plan it with --hosts"}
+			allPlanned = false
 			continue
 		}
 		err = dr.withFacts(func(s *ledger.State, f *rollout.Facts) error { // The ledger is locked per host, so that commits can proceed.
@@ -139,6 +141,7 @@ func (dr *Driver) planRoll(ctx context.Context, q *client.RollRequest, spec *led
 			return nil
 		})
 	}
+	plan.Detail = rollout.DescribeMigrations(plan.Hosts, allPlanned)
 	return plan, err
 }
 
