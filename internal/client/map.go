@@ -48,6 +48,8 @@ type MapHost struct {
 	Maintenance bool             `json:"maintenance,omitempty"`
 	// NoNewVMs is set while it is fenced and not released, cut off from storage or being removed.
 	NoNewVMs bool `json:"no_new_vms,omitempty"`
+	// Moved counts the VMs that were restarted on other hosts because of its present failure.
+	Moved int `json:"moved,omitempty"`
 	// Load is from its latest report.
 	Load haven.HostLoad `json:"load,omitzero"`
 	// Paths are the network, each store, the BMC and the watchdog, in this order.

@@ -28,6 +28,8 @@ type mapFacts struct {
 	off map[haven.HostID]bool
 	// previousHost has the last host of each VM that is down or starting, or that was restarted recently.
 	previousHost map[haven.VMID]haven.HostID
+	// moved has the value of MapHost.Moved for each host.
+	moved map[haven.HostID]int
 	// stopped holds the VMs that silent hosts had defined, but not running, when they last reported.
 	stopped map[placedVM]bool
 }
@@ -62,6 +64,7 @@ func (o *Overview) mapFacts(known *ledger.Store) mapFacts {
 		for id, h := range s.Hosts {
 			f.off[id] = h.ConfirmedOff()
 		}
+		f.moved = movedByPresentFailures(s)
 		for id, vm := range s.VMs {
 			if host := previousHost(vm, now); host != "" {
 				f.previousHost[id] = host
@@ -93,6 +96,26 @@ func previousHost(vm *ledger.VM, now time.Time) haven.HostID {
 	return ""
 }
 
+// movedByPresentFailures counts, for each host, the VMs that were restarted elsewhere in its open incident, or because
+// it went down and has not rejoined.
+func movedByPresentFailures(s *ledger.State) map[haven.HostID]int {
+	moved := map[haven.HostID]int{}
+	for _, vm := range s.VMs {
+		for _, o := range vm.Outages {
+			h := s.Hosts[o.Host]
+			if h == nil || o.To == "" || o.To == o.Host {
+				continue
+			}
+			inOpenIncident := o.Incident != "" && o.Incident == h.Incident
+			stillOff := h.ConfirmedOff() && o.Boot == h.Boot && o.CausedByHost()
+			if inOpenIncident || stillOff {
+				moved[h.ID]++
+			}
+		}
+	}
+	return moved
+}
+
 func buildMap(f mapFacts) client.Map {
 	m := client.Map{Stores: f.stores, Hosts: make([]client.MapHost, len(f.hosts))}
 	for i := range f.hosts {
@@ -100,7 +123,8 @@ func buildMap(f mapFacts) client.Map {
 		state := hostState(h, f.off[h.Host])
 		m.Hosts[i] = client.MapHost{
 			Host: h.Host, Zone: h.Zone, Role: h.Role, Vote: h.Vote, State: state, Verdict: h.Verdict, Incident: h.Incident, Hold: h.Hold.Reason,
-			Maintenance: h.Maintenance != nil, NoNewVMs: h.Fenced != nil || h.StorageCut != nil || h.Removing, Load: h.Load,
+			Maintenance: h.Maintenance != nil, NoNewVMs: h.Fenced != nil || h.StorageCut != nil || h.Removing,
+			Moved: f.moved[h.Host], Load: h.Load,
 			Paths: slices.Concat([]client.MapPath{networkPath(h)}, f.access[h.Host], []client.MapPath{bmcPath(h), watchdogPath(h, state)}, leasePaths(h)),
 		}
 	}

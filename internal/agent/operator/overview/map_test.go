@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 func healthy(id haven.HostID) client.Host {
@@ -52,6 +53,32 @@ func TestMapShowsEachVMOnceWithItsState(t *testing.T) {
 			if h.Host == tt.on && (len(h.VMs) != 1 || h.VMs[0] != tt.want) || h.Host != tt.on && len(h.VMs) > 0 {
 				t.Errorf("%s: %s has %+v; want %+v on %s", tt.name, h.Host, h.VMs, tt.want, tt.on)
 			}
+		}
+	}
+}
+
+func TestMapCountsOnlyTheVMsThatThePresentFailureMoved(t *testing.T) {
+	failover := ledger.Outage{Host: "a", Boot: "1", Cause: ledger.FreedByProof, Incident: "first", To: "b"}
+	stillDown := failover
+	stillDown.To = ""
+	for name, tt := range map[string]struct {
+		host ledger.Host
+		want int
+	}{
+		"the incident is open":              {ledger.Host{Boot: "1", Incident: "first"}, 1},
+		"it is closed, and the host is off": {ledger.Host{Boot: "1", Proof: &haven.Proof{Boot: "1"}}, 1},
+		"the host is back":                  {ledger.Host{Boot: "2"}, 0},
+		"it has then lost its storage":      {ledger.Host{Boot: "2", Incident: "second"}, 0},
+		"it is off again":                   {ledger.Host{Boot: "2", Proof: &haven.Proof{Boot: "2"}}, 0},
+	} {
+		s := ledger.New("c")
+		tt.host.ID = "a"
+		s.Hosts["a"] = &tt.host
+		s.VMs["1"] = &ledger.VM{Outages: []ledger.Outage{failover}}
+		s.VMs["2"] = &ledger.VM{Outages: []ledger.Outage{stillDown}}
+		m := buildMap(mapFacts{hosts: []client.Host{healthy("a")}, moved: movedByPresentFailures(s)})
+		if got := m.Hosts[0].Moved; got != tt.want {
+			t.Errorf("%s: %d VMs moved, want %d", name, got, tt.want)
 		}
 	}
 }
