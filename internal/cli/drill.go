@@ -21,7 +21,8 @@ other hosts, the stores and the fence devices, and times them. It then runs
 detection and recovery on a copy of the ledger, once for a power loss and once
 for a hang. If the host is the master, this includes the election of a new one.
 
-Nothing is powered off, committed or started.`,
+Nothing is powered off or started. The audit log records the drill and its
+result.`,
 		Example: "  haven drill --fail kvm-03\n  haven drill --fail kvm-03 -o json",
 	}
 	to := a.addTargetFlags(cmd)

@@ -26,6 +26,7 @@ type auditedWrite struct {
 	call         *api.Call
 	agent        haven.HostID // the agent that received the request
 	details      auditDetails // details that are not in the call's Act
+	result       string       // what a request that causes no command has found
 	entryWritten bool
 	begun        bool // the start is recorded; the end must be too
 	forwarded    bool // forwarded to the master, which records it
@@ -152,7 +153,7 @@ func (d *auditedWrite) addEntry(cmds []ledger.Command) []ledger.Command {
 func (au *Audit) recordEnd(ctx context.Context, d *auditedWrite, err error) {
 	d.entryWritten = true
 	act := d.auditEntry()
-	act.Outcome = ledger.OutcomeDone
+	act.Outcome, act.Detail = ledger.OutcomeDone, plain.Clip(d.result, maxReason)
 	if err != nil {
 		act.Outcome, act.Detail = ledger.OutcomeFailed, plain.Clip(plain.Error(err), maxReason)
 		answer, _ := errors.AsType[*client.Error](err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/keyring"
@@ -282,23 +283,42 @@ func (ap *API) doctorRoutes() []api.Route {
 func (ap *API) drillRoute() api.Route {
 	return api.Route{
 		Pattern: "GET /v1/drill", Access: api.AccessOperator,
-		Summary: "Simulates the failure of a host, with real read-only queries to hosts, stores and BMCs. It changes nothing.",
+		Summary: "Simulates the failure of a host, with real read-only queries to hosts, stores and BMCs. It changes nothing, and is recorded in the audit log.",
 		Query:   []api.Param{{Name: "fail", Description: "The hypervisor that fails.", Example: "kvm-03", Required: true}},
 		Answer:  client.Drill{}, Errors: mayBeRefused, Serve: ap.serveDrill,
 	}
 }
 
+// serveDrill runs a drill on the master, which records it in the audit log with its result.
 func (ap *API) serveDrill(ctx context.Context, c *api.Call) (any, error) {
-	auditOf(ctx).readOnly = true
+	entry := auditOf(ctx)
 	ctx, cancel := context.WithTimeout(ctx, predict.DrillTimeout)
 	defer cancel()
 	m := ap.d.Master.CurrentTerm()
 	if master, ok := ap.d.Consensus.Master(); m == nil && ok && master != ap.d.Host && c.From == "" {
+		entry.forwarded = true
 		var answer json.RawMessage
 		err := ap.d.Client.GetFor(ctx, master, c.URI(), callerIdentity(c), &answer)
 		return answer, err
 	}
-	return ap.d.Planner.RunDrill(ctx, m, c.Query("fail"))
+	if host, err := haven.ParseHostID(c.Query("fail")); err == nil {
+		entry.details.Name = string(host)
+	}
+	answer, err := ap.d.Planner.RunDrill(ctx, m, c.Query("fail"))
+	if drill, ran := answer.(client.Drill); ran && err == nil {
+		entry.result = drillResult(drill)
+		ap.d.Log.Warn("operator acted", "by", c.By, "what", c.URI(), "result", entry.result)
+	}
+	return answer, err
+}
+
+// drillResult says how each failure of a drill would end.
+func drillResult(drill client.Drill) string {
+	var results []string
+	for _, w := range drill.Walks {
+		results = append(results, w.Summary)
+	}
+	return strings.Join(results, " ")
 }
 
 // keyRoutes returns the routes for gossip keys.

@@ -141,7 +141,7 @@ func clusterAction(route, name string, d details) action {
 		"disarm":              {"disarm", "disarmed", disarm},
 		"fence/cap/reset":     {"reset", "reset", "the power-off limit"},
 		"notify/test":         {"send", "sent", "a test notification"},
-		"drill":               {"run", "ran", "a drill"},
+		"drill":               {"run", "ran", "a drill" + formatIfSet(" of %s", d.Name)},
 		"report":              {"collect", "collected", "a bug report"},
 		"roll":                {"start", "started", "a roll" + formatIfSet(" (%s)", d.Change)},
 		"roll/pause":          {"pause", "paused", "the roll"},

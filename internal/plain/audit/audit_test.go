@@ -31,6 +31,7 @@ func TestSentence(t *testing.T) {
 		{Entry{What: `POST /v1/vms/db/policy {"protect":"no"}`}, "root stopped protecting db"},
 		{Entry{What: `POST /v1/config/rollback {"change":"to version 3"}`}, "root rolled back the settings to version 3"},
 		{Entry{What: `POST /v1/invitations {"change":"invite h4"}`}, "root created a join token for h4"},
+		{Entry{What: `GET /v1/drill {"name":"h2"}`}, "root ran a drill of h2"},
 		{Entry{Action: "confirm", Host: "h2"}, "root confirmed that h2 is off"},
 		{Entry{Action: "release", Host: "h2"}, "root allowed h2 to run VMs again"},
 		{Entry{Action: "on", Host: "h2"}, "root powered on h2"},

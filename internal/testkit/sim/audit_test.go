@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
@@ -31,4 +32,24 @@ func TestRefusalsAndAuditArePlain(t *testing.T) {
 			c.Broken("audit log: %+v", log)
 		}
 	}})
+}
+
+// A drill is recorded once, whichever host was asked, and a mistyped one is not.
+func TestAuditLogHasEachDrill(t *testing.T) {
+	whenReady(t, nil, func(d *desk) {
+		d.expect("haven drill --fail kvm-9", cli.ExitFailed, "not a hypervisor")
+		for _, asked := range []*sim.Host{d.Master(), d.Follower()} {
+			d.at = asked
+			d.expect("haven drill --fail {host}", cli.ExitOK)
+		}
+		log := get[[]client.Audit](d.Cluster, client.PathAudit)
+		if len(log) != 2 || log[0].Agent != d.at.ID {
+			d.Broken("audit log: %+v", log)
+		}
+		for _, entry := range log {
+			if entry.Sentence != d.fill("root ran a drill of {host}") || !strings.Contains(entry.Detail, "would restart") {
+				d.Broken("audit entry: %+v", entry)
+			}
+		}
+	})
 }
