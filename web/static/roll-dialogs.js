@@ -35,7 +35,7 @@ export function askToPlanRoll() {
   /** @type {(name: string, label: string, more: object) => object} */
   const field = (name, label, more) => ({ name, label, value: draft.fields[name], ...more });
   ask({
-    title: "Plan a roll", submit: "Show the plan", says: ["You see every migration before anything changes."],
+    title: "Plan a roll", submit: "Show the plan", says: ["Before anything changes, you see which VMs would migrate or be shut down."],
     fields: [
       field("run", "Program to run on each host", { code: true, hint: "Its full path and arguments. It must be in allowed_programs on each host. Empty to only reboot." }),
       field("reboot", "Reboot each host", { tick: true }),

@@ -12,6 +12,7 @@ import { when } from "./words.js";
  * @typedef {object} RollHost
  * @property {string} host
  * @property {string} state waiting, done, skipped, or its current step
+ * @property {string} [state_text] what happened to it, if the roll was paused or cancelled
  * @property {string} [version]
  * @property {boolean} [maintenance]
  * @property {{name: string, to?: string, note?: string}[]} [moves]
@@ -61,7 +62,7 @@ function view(r) {
       active ? [paused ? [button("roll-resume"), button("roll-skip")] : button("roll-pause"), button("roll-cancel")] : button("roll-plan")),
     r.state !== "none" && [settingsOf(r), section("Hosts", table("Progress of each host", ["Host", "State", "Haven version"], (r.hosts || []).map((h) => ({
       key: h.host, cells: [link("hosts/" + h.host, h.host), [
-        word(STEPS[h.state] || h.state, TONES[h.state] || TONES[r.state] || "none"),
+        el("span", { class: "word wraps " + (TONES[h.state] || TONES[r.state] || "none") }, h.state_text || STEPS[h.state] || h.state),
         r.state === "running" && h.host === r.host && r.since && ` for ${duration(Date.now() - Date.parse(r.since))}`,
         h.maintenance && [" ", el("span", { class: "badge" }, "in maintenance")],
       ], h.version],
@@ -80,11 +81,12 @@ function planView(plan) {
   return [
     el("p", { class: "lead" }, problems.length > 0 ? word("This roll cannot start.", "bad") : "This is the plan. Nothing has changed yet."),
     problems.map((text) => el("p", { class: "note bad" }, text)),
+    plan.detail && el("p", { "data-key": "migrations" }, plan.detail),
     el("div", { class: "buttons", "data-key": "buttons" }, problems.length === 0 && button("roll-start"), button("roll-edit"), button("roll-discard")),
     settingsOf(plan),
     section("Hosts, in order", table("Plan for each host", ["Host", "Its VMs", "If another host fails meanwhile"], hosts.map((h) => ({
       key: h.host, cells: [link("hosts/" + h.host, h.host),
-        h.moves?.map((m) => el("div", null, m.name, m.to && ` migrates to ${m.to}`, m.note && `: ${m.note}`)) || "none",
+        h.moves?.map((m) => el("div", null, m.name, m.to && " migrates to another host and back", m.note && `: ${m.note}`)) || "none",
         h.risks?.map((text) => el("div", { class: "warn" }, text)) || "No risk found"],
     })), { noun: "host" })),
   ];
