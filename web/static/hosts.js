@@ -9,7 +9,7 @@ import { dim, el, facts, link, part, section, word } from "./dom.js";
 import { observations } from "./evidence.js";
 import { duration, loading, migrationProgress } from "./format.js";
 import { invitedHosts } from "./invited-hosts.js";
-import { MAP, PATH_TONES, VM_TONES, hostState, pathName, urgency, vmState, vmStates } from "./map-model.js";
+import { MAP, PATH_TONES, VM_TONES, hostState, pathName, stateAge, urgency, vmState, vmStates } from "./map-model.js";
 import { canFail } from "./map-panel.js";
 import { actionsRequired } from "./required.js";
 import { deviceButtons, hostFencing, settingsNeeds } from "./settings.js";
@@ -21,6 +21,15 @@ const onMap = (id) => value(MAP)?.hosts.find((host) => host.host === id);
 
 /** @type {(host: {host: string, verdict: string}) => HTMLElement} */
 const state = (host) => (onMap(host.host) ? word(...hostState(onMap(host.host))) : word(host.verdict));
+
+/**
+ * @param {any} host an entry of /v1/hosts
+ * @returns {HTMLElement | false} how long it has been in the state that is shown
+ */
+function stateDuration(host) {
+  const ms = stateAge(onMap(host.host), host);
+  return ms !== undefined && dim(` for ${duration(ms)}`);
+}
 
 /**
  * pathCell shows a host's paths of one kind, or the older summary of them if there is no map.
@@ -83,7 +92,7 @@ function hostTable(all) {
   const columns = [
     { head: "Host", sort: (h) => h.host, cell: (h) => [link("hosts/" + h.host, h.host), [h.host === master && "master", h.role !== "hypervisor" && h.role].filter(Boolean).map((text) => [" ", el("span", { class: "badge" }, text)])] },
     all.some((h) => h.zone) && { head: "Zone", cell: (h) => h.zone && el("span", { class: "name" }, h.zone) },
-    { head: "State", sort: (h) => -rank(h), cell: (h) => [state(h), h.verdict !== "healthy" && dim(" ", duration(h.verdict_age_ms))] },
+    { head: "State", sort: (h) => -rank(h), cell: (h) => [state(h), (h.verdict !== "healthy" || h.maintenance) && stateDuration(h)] },
     { head: "Network", cell: (h) => pathCell(h.host, "network", h.network) },
     { head: "Storage", cell: (h) => pathCell(h.host, "store", h.storage) },
     { head: "BMC", cell: (h) => pathCell(h.host, "bmc", h.power) },
@@ -129,7 +138,7 @@ function one(id) {
   if (!host) return value("/v1/hosts") ? el("p", null, "There is no such host. ", link("hosts", "Show all hosts")) : loading("/v1/hosts");
   const mapped = onMap(id);
   return [
-    el("p", { class: "lead" }, state(host), dim(` for ${duration(host.verdict_age_ms)}`), !host.summary && `: ${host.explanation}`),
+    el("p", { class: "lead" }, state(host), stateDuration(host), !host.summary && `: ${host.explanation}`),
     hostActions(host), // Above what comes and goes, so that no button moves under a finger.
     host.summary ? el("div", { class: "card host-summary", "data-key": "summary" }, paragraphs(host.summary, host, host.summary.severity !== "ok")) : actionsRequired(host.action_required, false),
     remarks(host).map((text, i) => el("p", { class: "note warn", "data-key": "remark " + i }, text)),

@@ -19,7 +19,6 @@ import { faultOf, memory, plural } from "./words.js";
  * @property {boolean} dense
  * @property {boolean} busyKnown whether hosts report their CPU load
  * @property {Placement[]} plan where the selected host's VMs would go
- * @property {Map<string, number>} moved how many VMs a recent failover has moved off each host
  */
 
 /**
@@ -31,7 +30,7 @@ export function hostCard(host, drawing) {
   const [label, tone] = hostState(host);
   const selected = host.host === drawing.selected;
   const arriving = drawing.plan.filter((vm) => vm.to === host.host);
-  const vms = census(host, drawing.moved.get(host.host));
+  const vms = census(host);
   const classes = ["host", "is-" + tone, isDark(host) && "dark", selected && "selected", arriving.length > 0 && "target"];
   return el("li", { class: classes.filter(Boolean).join(" "), "data-key": host.host, "data-state": host.state, "data-quick": true },
     el("div", { class: "host-head" },
@@ -74,12 +73,11 @@ const badges = (host) => [
 
 /**
  * @param {MapHost} host
- * @param {number} [moved] how many VMs a recent failover has moved off it
  * @returns {string}
  */
-function census(host, moved) {
+function census(host) {
   if (host.role === "witness") return "Votes, and runs no VMs";
-  const parts = [vmStates(host), moved && host.state !== "up" && `${plural(moved, "VM")} moved to other hosts`].filter(Boolean);
+  const parts = [vmStates(host), host.moved && `${plural(host.moved, "VM")} moved to other hosts`].filter(Boolean);
   return parts.join("; ") || (isDark(host) ? "No VMs are left on it" : "No VMs");
 }
 

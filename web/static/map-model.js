@@ -49,6 +49,7 @@ import { faultOf, plural } from "./words.js";
  * @property {string} [incident]
  * @property {boolean} [maintenance]
  * @property {boolean} [no_new_vms]
+ * @property {number} [moved] how many VMs its present failure has moved to other hosts
  * @property {Load} [load]
  * @property {MapPath[]} [paths]
  * @property {MapVM[]} [vms]
@@ -68,6 +69,7 @@ const FEW_VMS = 150;
 const HOST_STATES = {
   up: ["Healthy", "good"], suspect: ["Not responding", "warn"], degraded: ["Degraded", "warn"], down: ["Failed", "bad"],
   off: ["Confirmed off", "bad"], "on-again": ["On, not rejoined", "warn"], stopped: ["Agent stopped", "none"], unknown: ["Unknown", "none"],
+  "was-up": ["Was up", "none"], maintenance: ["Maintenance", "busy"], warning: ["Warning", "warn"],
 };
 
 /** @type {Object<string, string>} more exact labels, by verdict */
@@ -77,14 +79,38 @@ const VERDICTS = {
 
 /**
  * @param {MapHost} host
+ * @returns {string} the key of HOST_STATES that the page shows for it
+ */
+function shownState(host) {
+  if (host.state !== "up") return host.state;
+  if (isSilent()) return "was-up";
+  if (host.maintenance) return "maintenance";
+  return (host.paths || []).some(isBroken) ? "warning" : "up";
+}
+
+/**
+ * @param {MapHost} host
  * @returns {[string, string]} the label and the tone of the host's state
  */
 export function hostState(host) {
-  const [label, tone] = HOST_STATES[host.state] || [host.state, "none"];
-  if (host.state === "up" && isSilent()) return ["Was up", "none"];
-  if (host.state === "up" && host.maintenance) return ["Maintenance", "busy"];
-  if (host.state === "up" && (host.paths || []).some(isBroken)) return ["Warning", "warn"];
+  const [label, tone] = HOST_STATES[shownState(host)] || [host.state, "none"];
   return [(["degraded", "stopped"].includes(host.state) && VERDICTS[host.verdict]) || label, tone];
+}
+
+/**
+ * @param {MapHost | undefined} mapped undefined if there is no map, so that the verdict is shown
+ * @param {{verdict_age_ms: number, maintenance?: {at: string}, proof?: {at: string}}} host the same host in /v1/hosts
+ * @returns {number | undefined} for how many ms it has been in the state that is shown, if that is known
+ */
+export function stateAge(mapped, host) {
+  const since = (/** @type {{at: string} | undefined} */ began) => began && Date.now() - Date.parse(began.at);
+  if (isSilent()) return undefined;
+  switch (mapped && shownState(mapped)) {
+    case "maintenance": return since(host.maintenance);
+    case "off": return since(host.proof);
+    case "warning": case "on-again": return undefined;
+    default: return host.verdict_age_ms;
+  }
 }
 
 /** @type {Object<string, string>} */
@@ -138,16 +164,6 @@ export const countVMs = (hosts) => hosts.reduce((sum, host) => sum + (host.vms |
 
 /** @type {(hosts: MapHost[]) => boolean} */
 export const isDense = (hosts) => countVMs(hosts) > FEW_VMS;
-
-/**
- * @param {MapHost[]} hosts
- * @returns {Map<string, number>} how many VMs a recent failover has moved off each host
- */
-export function departures(hosts) {
-  const counts = new Map();
-  for (const { from } of hosts.flatMap((host) => (host.vms || []).filter((vm) => vm.from && vm.from !== host.host))) counts.set(from, (counts.get(from) || 0) + 1);
-  return counts;
-}
 
 /**
  * @param {MapHost} host

@@ -5,7 +5,7 @@ import { el, word } from "./dom.js";
 import { filterBox } from "./filter.js";
 import { hostCard } from "./map-card.js";
 import { keepFocus, tabStop } from "./map-keys.js";
-import { countVMs, departures, filtered, groups, isDense } from "./map-model.js";
+import { countVMs, filtered, groups, isDense } from "./map-model.js";
 import { trackMoves } from "./map-motion.js";
 import { plural } from "./words.js";
 
@@ -27,7 +27,7 @@ export function clusterMap(map, query, plan) {
   const shown = groups(hosts);
   const drawing = {
     query, filter, selected, plan, dense: isDense(hosts), busyKnown: map.hosts.some((host) => host.load?.busy_percent),
-    moved: departures(map.hosts), tabStop: tabStop(shown.flatMap((group) => group.hosts.map((host) => host.host)), selected),
+    tabStop: tabStop(shown.flatMap((group) => group.hosts.map((host) => host.host)), selected),
   };
   return el("section", { id: "map", class: drawing.dense ? "dense" : null, "aria-label": "Cluster map", "data-key": "map" },
     filterBox("Filter", "host, VM, zone or state", filter, filter ? `${hosts.length} of ${plural(map.hosts.length, "host")}` : ""),
