@@ -2,6 +2,7 @@
 
 import { askToAddHost, askToUninvite } from "./add-host.js";
 import { act, failure, knownAt, read, value } from "./api.js";
+import { isOutdated, isSilent } from "./contact.js";
 import { ask, tell } from "./dialog.js";
 import { testResult } from "./device-test.js";
 import { el } from "./dom.js";
@@ -241,10 +242,20 @@ const ACTIONS = {
 // Acts that undo each other share a button, so that the focus stays on it.
 const PAIRS = { arm: "disarm", start: "shutdown", "maintenance-end": "maintenance", "power-on": "power-off", "migrate-cancel": "migrate", "roll-resume": "roll-pause", "rebalance-cancel": "rebalance" };
 
-// button makes the button of an action, or nothing for those who may not.
+// Every other action needs both this page's agent and a master.
+const WITHOUT_AGENT = ["logout", "roll-discard"];
+const WITHOUT_MASTER = ["power-on", "fence-test"];
+
+/** @type {(name: string) => boolean} whether the action can be carried out at the moment */
+function isPossible(name) {
+  if (WITHOUT_AGENT.includes(name)) return true;
+  return WITHOUT_MASTER.includes(name) ? !isSilent() : !isOutdated();
+}
+
+// button makes the button of an action, or nothing for those who may not and while it is impossible.
 export function button(name, names = {}) {
   const action = ACTIONS[name];
-  if (!may(action.role)) return null;
+  if (!may(action.role) || !isPossible(name)) return null;
   const data = Object.fromEntries(Object.entries(names).map(([key, text]) => ["data-" + key, text]));
   return el("button", { type: "button", "data-do": name, "data-key": PAIRS[name] || name, class: action.danger ? "danger" : action.first && "first", ...data }, action.label);
 }

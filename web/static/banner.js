@@ -1,6 +1,7 @@
 // @ts-check
 // The next step, with its button: at the top of every page, and under each problem on the overview.
 
+import { NO_ADVICE, isSilent } from "./contact.js";
 import { el, link } from "./dom.js";
 import { orRun, withButton } from "./format.js";
 import { stepButton } from "./required.js";
@@ -47,6 +48,7 @@ export const firstProblem = (status) => (status.healthy ? undefined : summariesO
  */
 function step(summary, status) {
   const { command } = summary;
+  if (isSilent()) return ["Next step: ", NO_ADVICE];
   if (!command) return [summary.next];
   const action = status.action_required?.find((a) => a.command === command);
   const button = summary.step && stepButton(action || summary);

@@ -24,6 +24,9 @@ export const isSilent = () => Boolean(failure(STATUS)) || waited(STATUS) > SILEN
 /** @type {() => boolean} whether the page can show only what was known earlier */
 export const isOutdated = () => isSilent() || Boolean(value(STATUS)?.stale);
 
+/** Takes the place of advice while the agent is silent. Following old advice, such as confirming a host off, can do harm. */
+export const NO_ADVICE = "Not known until this page has contact again.";
+
 /**
  * @param {Status | undefined} last the last status, if there was one
  * @param {Error & {status?: number} | undefined} error has a status if the agent has answered

@@ -2,6 +2,7 @@
 // Whether VMs would be restarted if a host failed now, and what to fix if not.
 
 import { value } from "./api.js";
+import { NO_ADVICE, isSilent } from "./contact.js";
 import { doctorSection } from "./doctor.js";
 import { el, link, section, word } from "./dom.js";
 import { hostNames, loading } from "./format.js";
@@ -102,7 +103,7 @@ function readinessSection(readiness) {
     el("p", { class: "note verdict " + (hangOnly(readiness) ? "warn" : STATE_TONES[readiness.state]) }, readiness.summary),
     problems.length > 0 && table("Problems and their fixes", ["Level", "Where", "Problem", "Fix"], problems.map((p) => ({
       key: [p.cause, p.level, p.hosts, p.detail].join(" "),
-      cells: [word(LEVELS[p.level].text, LEVELS[p.level].tone), el("span", { class: "name" }, hostNames(p.hosts)), p.detail, p.fix || ""],
+      cells: [word(LEVELS[p.level].text, LEVELS[p.level].tone), el("span", { class: "name" }, hostNames(p.hosts)), p.detail, p.fix && isSilent() ? NO_ADVICE : p.fix],
       sort: { 0: LEVELS[p.level].rank },
     })), { noun: "problem", pageSize: 25 }));
 }

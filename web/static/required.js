@@ -1,6 +1,7 @@
 // What waits for an operator: which VMs, why, and the button or command that ends it.
 
 import { button } from "./actions.js";
+import { isOutdated } from "./contact.js";
 import { el } from "./dom.js";
 import { adviceWithStep } from "./format.js";
 
@@ -33,9 +34,10 @@ export function stepButton({ step = "", host = "", vms }) {
 /**
  * @param {ActionRequired[] | undefined} list
  * @param {boolean} [buttons] false where the view has these buttons already
- * @returns {HTMLElement[]}
+ * @returns {HTMLElement[]} nothing without a master or an agent, since the entries may be out of date
  */
 export function actionsRequired(list, buttons = true) {
+  if (isOutdated()) return [];
   return (list || []).map((a) => el("div", { class: "note bad required", "data-key": ["required", a.reason, a.host, a.command].join(" ") },
     el("p", null, el("b", null, "Action required. "), a.summary),
     adviceWithStep(a.advice + ":", a.command, buttons && stepButton(a))));

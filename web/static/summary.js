@@ -1,5 +1,6 @@
 // A summary: what happened, which VMs are affected, and what to do, with the button for it.
 
+import { NO_ADVICE, isSilent } from "./contact.js";
 import { el } from "./dom.js";
 import { adviceWithStep } from "./format.js";
 import { actionsRequired, stepButton } from "./required.js";
@@ -39,12 +40,12 @@ export function sentences(summary, required = []) {
   const own = required.find((a) => a.command === command);
   /** @type {(name: string, className: string | null, ...content: unknown[]) => HTMLElement} */
   const line = (name, className, ...content) => el("div", { class: className, "data-key": name }, el("dt", null, name), el("dd", null, content));
+  const advice = command ? adviceWithStep(summary.next, command, stepButton(own || summary)) : summary.next;
   return [
     el("dl", { class: "sentences", "data-key": "sentences" },
       line("What happened", null, summary.happened),
       summary.affected && line("Affected VMs", null, summary.affected),
-      line("What to do", summary.severity === "critical" ? "required" : null,
-        command ? adviceWithStep(summary.next, command, stepButton(own || summary)) : summary.next)),
+      isSilent() ? line("What to do", null, NO_ADVICE) : line("What to do", summary.severity === "critical" ? "required" : null, advice)),
     ...actionsRequired(required.filter((a) => a.command !== command && a.step !== "confirm-off")),
   ];
 }

@@ -155,6 +155,7 @@ func (s *suite) mapMotion(t *testing.T) {
 		p.prefer("prefers-reduced-motion", motion)
 		vm, to := m.Hosts[0].VMs[0], &m.Hosts[i+1]
 		vm.State, vm.From = client.RunRunning, "kvm-001"
+		m.Hosts[0].Moved++
 		m.Hosts[0].VMs, to.VMs = m.Hosts[0].VMs[1:], append(to.VMs, vm)
 		api.set(client.PathMap, m)
 		p.until(vm.Name+" has moved", says(card(to.Host), vm.Name+" from kvm-001"))
@@ -249,10 +250,14 @@ func (s *suite) mapWithoutMaster(t *testing.T) {
 	eval[chromedp.Void](p, `location.hash = "#/vms/50%"`)
 	p.until("the VM is not found", says("#view", "404"))
 	p.view("#/", "Overview")
-	api.set("/v1/status", client.Status{Stale: true, Hosts: 2, VMs: 2, DisarmedBy: "maria", DisarmedAt: time.Now()})
-	p.until("nothing is counted", says(`[data-key="Protected VMs running"]`, "not known")+" && "+says(`[data-key="Hosts healthy"]`, "not known"))
+	disarmed := client.Status{Hosts: 2, VMs: 2, DisarmedBy: "maria", DisarmedAt: time.Now()}
+	api.set("/v1/status", disarmed)
 	p.click(`.tiles [data-do="arm"]`)
 	p.until("no dialog claims that all hosts are up", says("body", "Not done: 404")+" && "+has(0, "dialog[open]"))
+	disarmed.Stale = true
+	api.set("/v1/status", disarmed)
+	p.until("nothing is counted", says(`[data-key="Protected VMs running"]`, "not known")+" && "+says(`[data-key="Hosts healthy"]`, "not known"))
+	p.until("or offered", has(0, "[data-do]"))
 }
 
 // BenchmarkLargeMap measures, for 200 hosts and 4000 VMs, the time from the start of a page load
