@@ -2,9 +2,9 @@
 
 import { el, name, section, word } from "./dom.js";
 import { hostNames } from "./format.js";
-import { start } from "./job.js";
+import { lastRun, start, whyPast } from "./job.js";
 import { table } from "./table.js";
-import { plural, when } from "./words.js";
+import { plural } from "./words.js";
 
 /** @typedef {{weight: "fail" | "warn" | "ok", check: string, hosts?: string[], found: string, why?: string, do?: string}} Finding */
 
@@ -42,9 +42,9 @@ export function doctorSection() {
   return section("Setup checks",
     el("div", { class: "toolbar", "data-key": "run" },
       el("button", { type: "button", id: "doctor-run", "aria-disabled": job.running && "true" }, "Run the checks again"),
-      el("span", { class: "dim" }, job.running ? "Checking all hosts …" : ["Same as ", el("code", null, "haven doctor"), `. Last run at ${when(job.at)}.`])),
+      el("span", { class: "dim" }, job.running ? "Checking all hosts …" : ["Same as ", el("code", null, "haven doctor"), ". ", lastRun(job)])),
     job.error && el("p", { class: "note bad", role: "alert", "data-key": "error" }, `The checks could not run: ${job.error}`),
-    job.result && report(job.result.findings || []));
+    job.result && el("div", { class: whyPast(job) ? "past" : null, "data-key": "findings" }, report(job.result.findings || [])));
 }
 
 document.addEventListener("click", (event) => {

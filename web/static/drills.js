@@ -2,12 +2,13 @@
 
 import { button } from "./actions.js";
 import { value } from "./api.js";
-import { el, link, name, part, section, word } from "./dom.js";
+import { dim, el, link, name, part, section, word } from "./dom.js";
 import { addressOf, jobs } from "./drill-jobs.js";
 import { duration, loading, stateWord } from "./format.js";
+import { ageOf, lastRun, whyPast } from "./job.js";
 import { may } from "./session.js";
 import { list, table } from "./table.js";
-import { age, plural, when } from "./words.js";
+import { age, plural } from "./words.js";
 
 /**
  * @typedef {object} Walk
@@ -78,10 +79,11 @@ function outcome({ walks, asked, locks = [] }) {
 function result(host) {
   const job = jobs.get(host);
   if (!job) return false;
-  const status = job.running ? "Running the drill. This takes up to 15 s …" : job.error ? `The drill did not run: ${job.error}` : `Run at ${when(job.at)}. Times are estimates.`;
+  const status = job.running ? "Running the drill. This takes up to 15 s …" : job.error ? `The drill did not run: ${job.error}` : "Times are estimates.";
   return part("result", `Drill of ${host}`,
-    el("p", { id: "drill", role: "status", class: job.error && !job.running ? "note bad" : "dim" }, status),
-    !job.running && job.result && outcome(job.result));
+    el("p", { id: "drill", class: job.error && !job.running ? "note bad" : "dim" },
+      !job.running && job.result && el("span", { "data-key": "age" }, lastRun(job), " "), el("span", { role: "status", "data-key": "status" }, status)),
+    !job.running && job.result && el("div", { class: whyPast(job) ? "past" : null, "data-key": "outcome" }, outcome(job.result)));
 }
 
 /**
@@ -92,8 +94,8 @@ function latest({ host }) {
   const job = jobs.get(host);
   if (!job) return "";
   if (job.running) return word("running", "busy");
-  if (!job.result) return link(addressOf(host), word("did not run", "warn"));
-  return link(addressOf(host), job.result.walks.every(recovers) ? word("protected VMs would restart", "good") : word("VMs would stay down", "bad"));
+  const verdict = !job.result ? word("did not run", "warn") : job.result.walks.every(recovers) ? word("protected VMs would restart", "good") : word("VMs would stay down", "bad");
+  return [el("span", { class: whyPast(job) ? "past" : null }, link(addressOf(host), verdict)), el("div", null, dim(ageOf(job), ". ", whyPast(job)))];
 }
 
 export const drills = {

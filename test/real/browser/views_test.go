@@ -30,6 +30,8 @@ func TestViews(t *testing.T) {
 		{"rendered text", (*suite).renderedText},
 		{"not green", (*suite).notGreen},
 		{"failed drill", (*suite).failedDrill},
+		{"old drill", (*suite).oldDrill},
+		{"age of a state", (*suite).ageOfState},
 		{"long incident", (*suite).longIncident},
 		{"machine room", (*suite).machineRoom},
 		{"unchecked token", (*suite).uncheckedToken},
