@@ -2,6 +2,7 @@ package power
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/haven-ha/haven"
@@ -107,7 +108,12 @@ func (pw *Devices) PermitOf(master haven.HostID, name string) fencing.Permit {
 	}
 }
 
+// failedPower returns the answer for a failed call. If the requester's time limit ends the call, neither the driver nor
+// the gate gives the error a kind. For the requester, the device has then not answered.
 func failedPower(err error) peer.PowerAnswer {
+	if errors.Is(err, context.DeadlineExceeded) && fencing.FailureOf(err) == fencing.FailureOther {
+		err = fmt.Errorf("%w: %w", fencing.ErrUnreachable, err)
+	}
 	return peer.PowerAnswer{Failed: string(fencing.FailureOf(err)), Detail: err.Error(), NewPin: fencing.PresentedPin(err)}
 }
 
