@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/agent/core/inventory"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/summary"
@@ -22,10 +23,58 @@ func (vw *Views) observedState(s *ledger.State, vm *ledger.VM) haven.VMInfo {
 		return haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHostOff}
 	}
 	paused := vm.Hold.Reason == haven.HoldIOError || vm.Hold.Reason == haven.HoldPaused || vm.Hold.Reason == haven.HoldRest
-	if info := vw.ReportedState(vm); paused || info.State != haven.VMUnknown || vm.Phase != ledger.PhaseOwned || vm.OpenMigration() != nil {
+	info := vw.ReportedState(vm)
+	switch {
+	case paused, vm.Phase != ledger.PhaseOwned:
+		return info
+	case vw.isHandedOver(vm, info):
+		return haven.VMInfo{State: haven.VMMigrating}
+	case info.State != haven.VMUnknown, vm.OpenMigration() != nil:
 		return info
 	}
 	return vw.stateFromHeartbeat(vm.Owner, vm.ID)
+}
+
+// isHandedOver reports whether a VM is at the end of a migration, where the two hosts' reports and the ledger change
+// one after another. atOwner is its state in its owner's report. If the hand-over does not end, the VM gets a hold.
+func (vw *Views) isHandedOver(vm *ledger.VM, atOwner haven.VMInfo) bool {
+	m := vm.Migration
+	if m == nil || vm.Hold.Reason == haven.HoldMigrating || atOwner.StateClass() == haven.ClassRuns {
+		return false
+	}
+	target := vw.currentReport(m.To, m.ToBoot)
+	switch {
+	case target == nil:
+		return false
+	case m.Result == ledger.MoveDone: // The master has asked the target, whose report is still to come.
+		return vm.Owner == m.To && vm.Desired == ledger.DesiredRunning && target.At.Before(m.EndedAt)
+	case m.Result != "", vw.currentReport(m.From, m.FromBoot) == nil:
+		return false
+	}
+	atTarget, _ := target.LastInventory.Find(vm.ID)
+	return movesOver(atOwner, atTarget)
+}
+
+// movesOver reports whether the states at the two ends of an open migration are those of a regular hand-over.
+func movesOver(atSource, atTarget haven.VMInfo) bool {
+	switch class := atSource.StateClass(); {
+	case class == haven.ClassMoving, class == haven.ClassMoved:
+		return true
+	case atSource.State == haven.VMShutOff && atSource.Reason == "": // The source no longer lists it.
+		return true
+	case atSource.State == haven.VMShutOff, atSource.State == haven.VMUnknown: // Its QEMU may still be exiting.
+		return atTarget.State == haven.VMIncoming || atTarget.State == haven.VMRunning
+	}
+	return false
+}
+
+// currentReport returns the latest report of a host, or nil if that is old or from another boot.
+func (vw *Views) currentReport(host haven.HostID, boot haven.BootID) *evidence.HostReport {
+	rep := vw.d.Evidence.ReportOf(host)
+	if rep == nil || rep.Boot != boot || time.Since(rep.At) > vw.d.Hosts.ConnectedTimeout() {
+		return nil
+	}
+	return rep
 }
 
 // stateFromHeartbeat returns the state of a VM whose host does not report, from the list of VMs in the host's
