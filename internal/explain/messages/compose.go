@@ -73,7 +73,7 @@ func (c *Conversation) compose(now time.Time, r *reading, n news) Message {
 		m.Event = c.reportItems(r, all)
 		m.Event.Also = also
 	} else {
-		m.Event = reportEnds(r, ended)
+		m.Event = c.reportEnds(r, ended)
 	}
 	m.Event.Audience, m.Event.Conversation = notify.OnlyBrief, c.conversationOf(now, m.Event, all, ended)
 	for _, it := range all {
@@ -186,9 +186,28 @@ func (c *Conversation) reportItems(r *reading, all []item) notify.Event {
 		sentences = append(sentences, "Now: "+headline)
 	}
 	if !mostUrgent.live && known {
-		e.Title = "Resolved: " + lead.Title
+		return c.asResolved(e, r, lead.Title, sentences)
 	}
 	e.Text = strings.Join(sentences, " ")
+	return e
+}
+
+// asResolved completes a message that says that something is over. While another problem keeps VMs from running, its
+// title and its advice are about that, because people read "Resolved" as the end of the whole event.
+func (c *Conversation) asResolved(e notify.Event, r *reading, title string, sentences []string) notify.Event {
+	e.Title, e.Text = "Resolved: "+title, strings.Join(sentences, " ")
+	isProblem := func(other entry) bool { return other.Of == "incident" || other.need != needsNothing }
+	if r.st.VMsUp >= r.st.VMs || !slices.ContainsFunc(r.entries, isProblem) {
+		return e
+	}
+	e.Title = strings.TrimSuffix(r.st.Sentence, ".")
+	e.Text = "Only this is over: " + title + ". " + e.Text
+	for _, other := range r.entries {
+		if told, known := c.open(other.Subject); known && told.state == other.state && other.need >= needsAttention {
+			e.Do = do(other.Summary)
+			break
+		}
+	}
 	return e
 }
 
@@ -219,13 +238,13 @@ func version(subject client.Subject, lastTold time.Time, s state) string {
 }
 
 // reportEnds returns the message that only says what is over. It is zero if none of that needs one.
-func reportEnds(r *reading, ended []Record) (e notify.Event) {
+func (c *Conversation) reportEnds(r *reading, ended []Record) (e notify.Event) {
 	ended = slices.DeleteFunc(slices.Clone(ended), func(told Record) bool { return endKind(told) == "" })
 	if len(ended) == 0 {
 		return e
 	}
 	lead := ended[0]
-	e = notify.Event{Kind: endKind(lead), Severity: notify.Info, Title: "Resolved: " + lead.title}
+	e = notify.Event{Kind: endKind(lead), Severity: notify.Info}
 	var sentences, titles []string
 	if s, found := r.resolved(lead.subject); found {
 		sentences = append(sentences, s.Happened, s.Affected)
@@ -241,9 +260,8 @@ func reportEnds(r *reading, ended []Record) (e notify.Event) {
 	if len(titles) > 0 {
 		sentences = append(sentences, "Also resolved: "+plain.JoinAtMost(titles, describedItems)+".")
 	}
-	e.Text = strings.Join(append(sentences, "Now: "+r.st.Sentence), " ")
 	e.ID = notify.NewID(e.Kind, string(e.Incident), version(lead.subject, lead.At, state{}))
-	return e
+	return c.asResolved(e, r, lead.title, append(sentences, "Now: "+r.st.Sentence))
 }
 
 // conversationOf returns the thread of a message: that of its subjects, or of a recent message whose subject goes on, or its own.

@@ -280,6 +280,32 @@ func TestFinishedFailoverWaitsForAnotherHostsPowerOn(t *testing.T) {
 	s.expect(time.Hour, "warning incident-opened")
 }
 
+func TestNothingIsCalledResolvedWhileVMsStayDown(t *testing.T) {
+	for name, failures := range map[string]map[string]client.Summary{
+		"a problem ends":  nil,
+		"a failover ends": {"i-a": ofHost("a", client.SeverityOK, "Nothing.", "")},
+	} {
+		s := newSite(t)
+		lasting := ofHost("b", client.SeverityCritical, "Run:", "haven fence confirm b")
+		lasting.VMsDown = true
+		s.show(lasting, ofHost("a", client.SeverityCritical, "Run:", "haven fence confirm a"))
+		s.expect(time.Minute, "critical incident-opened")
+		s.show(lasting)
+		s.in.Status.VMs, s.in.Failures = 1, failures
+		e := s.expect(5*time.Minute, "info incident-closed")[0]
+		if e.Title != "The headline" || !strings.HasPrefix(e.Text, "Only this is over: a has a problem.") || e.Do != "Run: haven fence confirm b" {
+			t.Errorf("%s: %+v", name, e)
+		}
+		if got := StillDown(s.records); !strings.Contains(got, "This is not over: b has a problem.") {
+			t.Errorf("%s: %q", name, got)
+		}
+		s.show()
+		if e := s.expect(time.Minute, "info incident-closed")[0]; e.Title != "Resolved: b has a problem" || StillDown(s.records) != "" {
+			t.Errorf("%s: %+v, %q", name, e, StillDown(s.records))
+		}
+	}
+}
+
 func TestOtherAlarmsAreNoRecords(t *testing.T) {
 	for _, id := range []string{"", "vm-move-waits/a", "status?", "status?need=x&severity=info", "status?%zz"} {
 		if r, ok := Decode(id, time.Time{}); ok {

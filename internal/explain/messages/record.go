@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Record is what people were last told about a subject. The ledger keeps it, so that a new master neither repeats a
@@ -50,4 +51,19 @@ func Decode(id string, at time.Time) (Record, bool) {
 		need: need(level), down: v.Get("down") == "true", advice: v.Get("advice"),
 		severity: severity, title: v.Get("title"), conversation: v.Get("conversation"),
 	}, err == nil && known
+}
+
+// StillDown returns a sentence about the subjects whose VMs people last heard to be down, or "". It has a leading
+// space, so that it can be appended. records are in the order of New.
+func StillDown(records []Record) string {
+	var titles []string
+	for _, r := range New(records).Records() {
+		if r.down && !r.over {
+			titles = append(titles, r.title)
+		}
+	}
+	if len(titles) == 0 {
+		return ""
+	}
+	return " This is not over: " + plain.JoinAtMost(titles, describedItems) + ". See 'haven status'."
 }

@@ -134,6 +134,9 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 	if f.hasClusterHold(haven.HoldGrace) && (hold.Reason == "" || hold.Reason == haven.HoldGrace) && h.Power.State != string(haven.PowerOn) && !showsLife(h) {
 		return advise(client.SeverityWarning, "Check that %s has power. It may still be booting, so Haven waits for it until the start-up grace period ends.", id)
 	}
+	if a, waitsLong := f.forBootWait(h, hold); waitsLong {
+		return a
+	}
 	switch hold.Reason {
 	case haven.HoldContradiction, haven.HoldIdentity:
 		return forHold(client.SeverityCritical, haven.HoldContradiction, id, "")
@@ -164,6 +167,31 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 		return waitFor("Haven is making sure that %s is off, and then restarts its VMs.", id)
 	}
 	return waitFor("Haven is checking whether %s has failed.", id)
+}
+
+// longWait is the longest wait for a silent host about which an operator need do nothing.
+const longWait = 2 * time.Minute
+
+// forBootWait returns the advice for a silent host whose VMs wait long, only because it may be booting. Haven cannot tell
+// a slow boot from a hang, but an operator can.
+func (f Facts) forBootWait(h client.Host, hold haven.Hold) (a advice, waitsLong bool) {
+	wait := f.BootWaits[h.Host]
+	if w := h.Watchdog; w != nil && w.State == "waiting" {
+		wait = min(wait, w.Left.Duration())
+	}
+	otherHold := hold.Reason != "" && hold.Reason != haven.HoldAfterOutage
+	if wait <= longWait || otherHold || showsLife(h) {
+		return a, false
+	}
+	if vms, _ := f.vmsOn(h.Host); len(vms) == 0 {
+		return a, false
+	}
+	look := fmt.Sprintf("Look at the console of %s. It may be booting, so its VMs wait for about %s.", h.Host, plain.Duration(wait.Round(time.Minute)))
+	if h.Power.State != string(haven.PowerOn) || h.WrongDevice != "" {
+		return advise(client.SeverityWarning, "%s If it hangs or is off, boot it.", look), true
+	}
+	return advise(client.SeverityWarning, "%s If it hangs, power it off, and they restart at once:", look).
+		withCommand("haven fence off %s", h.Host), true
 }
 
 // forDeadHost returns the advice for a host that is confirmed off and has no waiting VMs.

@@ -46,6 +46,8 @@ type Facts struct {
 	MismatchedStore func(haven.HostID) string
 	// Failures returns how often a host has gone down within RecentWindow.
 	Failures func(haven.HostID) int
+	// BootWaits says how much longer Haven gives silent hosts to boot, before it fences them.
+	BootWaits map[haven.HostID]time.Duration
 	// HostFailedAt is when a host last fell silent or went down.
 	HostFailedAt time.Time
 	// CephOnHosts is set if a host runs Ceph's daemons, so that its loss of a link can stall the stores of all.

@@ -7,6 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
 // OwnHost is what an agent knows without a master.
@@ -109,7 +110,7 @@ func (f Facts) withoutQuorum(s client.Summary, st client.Status, p client.Readin
 	if pair { // The problem says whether the store votes, and for whom.
 		s.Happened = fmt.Sprintf("%s is %s.", hosts, p.Detail)
 	}
-	s.Affected += f.mayBeDown(lost)
+	s.Affected += f.describeVMsElsewhere(lost)
 	s.IfVotersLost = f.lastResort(lost)
 	where := func(is func(client.Host) bool) []haven.HostID {
 		return slices.DeleteFunc(slices.Clone(lost), func(id haven.HostID) bool { return !is(f.host(id)) })
@@ -159,20 +160,35 @@ func (f Facts) forHostOfPair(other haven.HostID) advice {
 	return advise(client.SeverityCritical, "Bring %s back: check the power, the network and havend there.", other)
 }
 
-// mayBeDown returns a sentence about the VMs on those of the hosts that write no heartbeats, or "". The
-// sentence has a leading space, so that it can be appended.
-func (f Facts) mayBeDown(hosts []haven.HostID) string {
-	var names []string
-	for _, id := range hosts {
+// describeVMsElsewhere returns sentences about the VMs that were down already, and about those on the lost hosts that
+// write no heartbeats. Each sentence has a leading space, so that it can be appended.
+func (f Facts) describeVMsElsewhere(lost []haven.HostID) (sentences string) {
+	var mayBeDown, down []string
+	listed := map[string]bool{}
+	for _, id := range lost {
 		if !writesHeartbeats(f.host(id)) {
 			on, _ := f.vmsOn(id)
-			names = append(names, on...)
+			mayBeDown = append(mayBeDown, on...)
 		}
 	}
-	if len(names) == 0 {
-		return ""
+	for _, name := range mayBeDown {
+		listed[name] = true
 	}
-	return " " + vmClause(names, len(names), "was on an unreachable host and may be down.", "were on the unreachable hosts and may be down.")
+	for _, vms := range f.protected() {
+		for _, vm := range vms {
+			if vm.Condition.isDown() && !listed[vm.Name] {
+				down = append(down, vm.Name)
+			}
+		}
+	}
+	slices.SortFunc(down, natural.Compare)
+	if len(down) > 0 {
+		sentences += " " + vmClause(down, len(down), "was", "were") + " last known to be down."
+	}
+	if len(mayBeDown) > 0 {
+		sentences += " " + vmClause(mayBeDown, len(mayBeDown), "was on an unreachable host and may be down.", "were on the unreachable hosts and may be down.")
+	}
+	return sentences
 }
 
 func writesHeartbeats(h client.Host) bool {

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -221,6 +222,35 @@ func TestMessagesOfSiteEvents(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { withMessages(t, 5, nil, script) })
 	}
+}
+
+// The second host takes the quorum with it. Once the first has booted, the second may be booting too, as after a power cut.
+func TestMessagesOfAHangWhileVMsAreDown(t *testing.T) {
+	withMessages(t, 3, nil, func(r reader) {
+		hung := otherThan(r.Cluster, r.h)
+		lastMessage := func(pattern string) {
+			got := r.box.take()
+			if len(got) == 0 || !regexp.MustCompile(r.fill(pattern)).MatchString(showMessage(got[len(got)-1])) {
+				r.Broken("want a last message like %q, got %+v", pattern, got)
+			}
+		}
+		pinVM(r.desk)
+		r.h.PowerOff(false)
+		r.Sleep(time.Minute)
+		hung.Freeze(true)
+		r.Sleep(time.Minute)
+		lastMessage(fmt.Sprintf(`Quorum is lost.* 1 VM \({vm}\) was last known to be down\. 1 VM \(vm%d\) was on an unreachable host`, hung.N()))
+
+		r.h.PowerOn()
+		r.Sleep(serverPOST + 4*time.Minute)
+		powerOff := "haven fence off " + string(hung.ID)
+		r.expect("haven status", 0, "its VMs wait for about .* "+powerOff, "!Nothing yet")
+		lastMessage(`^\w+ \[[\w-]+\] ` + string(hung.ID) + ` .*` + powerOff + `$`)
+
+		r.h = hung
+		r.follow(powerOff, true)
+		r.Recovered(30*time.Second, hung.N())
+	})
 }
 
 // No ledger records the message about a lost quorum. Its end is reported once, also if its sender has restarted.

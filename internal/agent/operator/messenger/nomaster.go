@@ -141,10 +141,11 @@ func (ms *Messenger) conclude(now time.Time, a *absence, leader haven.HostID) (d
 		a.received = ms.d.Notices.Withdraw(id) || a.received
 	}
 	a.sent = nil
-	if !a.received || slices.ContainsFunc(ms.records(), func(r messages.Record) bool { return r.At.After(a.lastSentAt) }) {
+	records := ms.records()
+	if !a.received || slices.ContainsFunc(records, func(r messages.Record) bool { return r.At.After(a.lastSentAt) }) {
 		return true
 	}
-	over := client.Status{Sentence: fmt.Sprintf("%s has a master again, which is %s.", ms.d.Host, leader)}
+	over := client.Status{Sentence: fmt.Sprintf("%s has a master again, which is %s.", ms.d.Host, leader) + messages.StillDown(records)}
 	// A cluster shutdown ends the wait, because this host may then be off for long.
 	if now.Sub(a.masterSince) < masterSpeaksWithin && !ms.shutdownBeganAfter(a.lastSentAt) {
 		a.conversation.Watch(now, over)

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/failover"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -60,6 +61,7 @@ func (vw *Views) withBuilder(f func(*viewBuilder)) {
 		for _, h := range r.detection.Output.Holds {
 			r.facts.Holds = append(r.facts.Holds, withoutCountdown(vw.d.Detector.HoldOf(h), r.facts.Stale))
 		}
+		r.facts.BootWaits = bootWaits(r.detection.Timers, r.facts.Now)
 	}
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		r.s, r.facts.Names, r.facts.Actions = s, s.VMName, vw.ActionsRequired(s)
@@ -67,6 +69,17 @@ func (vw *Views) withBuilder(f func(*viewBuilder)) {
 		r.facts.CephOnHosts = len(r.facts.Holds) > 0 && vw.cephOnHosts(s)
 		f(r)
 	})
+}
+
+// bootWaits returns the time that is left of each host's boot timer.
+func bootWaits(timers []recovery.Timer, now time.Time) map[haven.HostID]time.Duration {
+	waits := map[haven.HostID]time.Duration{}
+	for _, t := range timers {
+		if t.Kind == recovery.TimerBoot {
+			waits[t.Host] = t.Until.Sub(now)
+		}
+	}
+	return waits
 }
 
 // mismatchedStore detects that a host and this agent use different storage under the same store name. It
