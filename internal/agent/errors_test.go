@@ -206,7 +206,7 @@ func echoingMail(t *testing.T, e *echo) func(context.Context, string) []error {
 	return func(ctx context.Context, secret string) []error {
 		s, err := email.New(email.Config{
 			Net: netx.Real{}, Addr: l.Addr().String(), Mode: email.TLS, Roots: roots, Username: "haven", Password: staticSecret(secret),
-			Self: "kvm-01", From: "a@example.org", To: []string{"b@example.org"}, Log: slog.New(slog.DiscardHandler),
+			Self: "kvm-01", From: "a@example.org", To: []string{"b@example.org"},
 		})
 		if err == nil {
 			err = s.Send(ctx, notify.Message{ID: "x", Kind: notify.KindTest, Severity: notify.Info, Text: "x"})

@@ -29,6 +29,9 @@ type Error struct {
 	RetryAfter time.Duration
 	// Permanent is set if the target will never accept this message.
 	Permanent bool
+	// Partial is set if some of the target's recipients have received the message. It is not sent again, because
+	// they would get it twice.
+	Partial bool
 }
 
 // Error returns the message of the cause.
@@ -36,6 +39,12 @@ func (e *Error) Error() string { return e.Err.Error() }
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
+
+// Delivered reports whether somebody has received a message, given the result of its Send.
+func Delivered(err error) bool {
+	e, _ := errors.AsType[*Error](err)
+	return err == nil || (e != nil && e.Partial)
+}
 
 // Target is a destination for notifications.
 type Target struct {
@@ -91,7 +100,8 @@ type target struct {
 	mu    *sync.Mutex // guards queue
 	queue *Queue
 	wake  chan struct{}
-	down  bool // whether the last delivery failed; used only by run
+	// failure is zero unless the latest attempt has failed. mu guards it too.
+	failure Failure
 }
 
 // New returns a notifier. It sends nothing until Run is called.
@@ -166,7 +176,11 @@ func (n *Notifier) Received(id string) bool {
 func (n *Notifier) Withdraw(id string) (received bool) {
 	for _, t := range *n.targets.Load() {
 		t.mu.Lock()
+		queued := t.queue.Len()
 		received = t.queue.Withdraw(id) || received
+		if queued > 0 && t.queue.Len() == 0 {
+			t.failure = Failure{} // No further attempt will show whether it lasts.
+		}
 		t.meter()
 		t.mu.Unlock()
 	}
@@ -257,7 +271,7 @@ func (t *target) deliver(ctx context.Context, m Message) error {
 	}()
 	err := t.Sender.Send(ctx, m)
 	cancel()
-	if <-yielded && err != nil {
+	if <-yielded && !Delivered(err) {
 		return errYielded
 	}
 	return err
@@ -286,7 +300,7 @@ func (t *target) send(ctx context.Context, m Message) {
 	err := t.deliver(ctx, m)
 	log := t.cfg.Log.With("target", t.Name, "type", t.Type, "event", m.ID)
 	t.mu.Lock()
-	if err == nil {
+	if Delivered(err) {
 		t.queue.Sent(time.Now())
 	} else {
 		e, _ := errors.AsType[*Error](err)
@@ -299,22 +313,24 @@ func (t *target) send(ctx context.Context, m Message) {
 	t.meter()
 	t.mu.Unlock()
 	switch {
-	case errors.Is(err, errYielded):
-		return // The target may only be slow.
+	case errors.Is(err, errYielded): // The target may only be slow.
 	case err == nil:
 		t.cfg.Meter.Sent(t.Name)
-		if t.down {
+		if failedBefore := t.noteAttempt(nil); failedBefore {
 			log.Info("notifications are delivered again", "waiting", waiting)
 		}
+	case Delivered(err):
+		t.cfg.Meter.Sent(t.Name)
+		t.noteAttempt(err)
+		log.Warn("notification did not reach all recipients", "error", err)
 	case ctx.Err() == nil:
 		t.cfg.Meter.Failed(t.Name)
 		level := slog.LevelDebug
-		if !t.down || failures%12 == 0 { // about once an hour while it lasts, or every 12 minutes for a chat
+		if failedBefore := t.noteAttempt(err); !failedBefore || failures%12 == 0 { // about once an hour while it lasts, or every 12 minutes for a chat
 			level = slog.LevelWarn
 		}
 		log.Log(ctx, level, "notification was not sent; retrying", "error", err, "failures", failures, "waiting", waiting)
 	}
-	t.down = err != nil
 }
 
 // ErrNoTarget is returned by Test when there is no target of that name, or none
@@ -326,7 +342,7 @@ type Outcome struct {
 	Target string        `json:"target"`
 	Type   string        `json:"type"`
 	Took   time.Duration `json:"-"`
-	Error  string        `json:"error,omitempty"` // empty on success
+	Error  string        `json:"error,omitempty"` // empty if all recipients have received it
 }
 
 // Test sends a test event to the named target, or to all targets if name is empty. It bypasses the
@@ -355,6 +371,9 @@ func (n *Notifier) Test(ctx context.Context, name, by string) ([]Outcome, error)
 	for i, t := range chosen {
 		all.Go(func() {
 			err := t.Sender.Send(ctx, m)
+			if !errors.Is(ctx.Err(), context.Canceled) {
+				t.noteAttempt(err)
+			}
 			out[i] = Outcome{Target: t.Name, Type: t.Type, Took: time.Since(now)}
 			if err != nil {
 				out[i].Error = err.Error()

@@ -2,6 +2,7 @@ package system
 
 import (
 	"cmp"
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ import (
 func NewNotifier(cfg *config.Config, host haven.HostID, inc haven.Incarnation, stack netx.Stack, secrets *config.Secrets, m *prom.Metrics, log *slog.Logger) (notices.Notifier, error) {
 	n := notifier{
 		notify.New(notify.Config{Cluster: cfg.Cluster, Self: host, Meter: notices.NewMeter(m), Log: log}),
-		targetBuilder{host: host, incarnation: inc, stack: stack, secrets: secrets, log: log, started: time.Now()},
+		targetBuilder{host: host, incarnation: inc, stack: stack, secrets: secrets, started: time.Now()},
 	}
 	// Settings may name a file that only other hosts have. That must not keep this agent from starting.
 	if err := n.Configure(cfg.Notify); err != nil && !cfg.Managed() {
@@ -42,7 +43,7 @@ type notifier struct {
 	build targetBuilder
 }
 
-// Configure replaces the targets. Those that cannot be built are left out, and returned as an error.
+// Configure replaces the targets. Those that cannot be built are returned as an error, and fail every delivery with it.
 func (n notifier) Configure(c config.Notify) error {
 	limits := notify.DefaultLimits()
 	limits.PerMinute, limits.MaxQueued, limits.ReminderInterval = c.PerMinute, c.Queue, c.RemindEvery
@@ -51,7 +52,7 @@ func (n notifier) Configure(c config.Notify) error {
 	add := func(t notify.Target, least, events string, s notify.Sender, err error) {
 		if err != nil {
 			errs = append(errs, fmt.Errorf("notification target %s: %w", t.Name, err))
-			return
+			s = unusableSender{err}
 		}
 		t.MinSeverity, _ = notify.ParseSeverity(cmp.Or(least, c.MinSeverity))
 		t.Brief, t.Sender = events == "brief", s
@@ -77,12 +78,19 @@ func (n notifier) Configure(c config.Notify) error {
 	return errors.Join(errs...)
 }
 
+// unusableSender stands for a target that cannot be built, so that a test and the status show why.
+type unusableSender struct{ cause error }
+
+// Send fails.
+func (s unusableSender) Send(context.Context, notify.Message) error {
+	return fmt.Errorf("its settings cannot be used on this host: %w", s.cause)
+}
+
 type targetBuilder struct {
 	host        haven.HostID
 	incarnation haven.Incarnation
 	stack       netx.Stack
 	secrets     *config.Secrets
-	log         *slog.Logger
 	started     time.Time
 }
 
@@ -122,7 +130,7 @@ func (b targetBuilder) email(e config.Email) (notify.Sender, error) {
 	}
 	c := email.Config{
 		Net: b.stack, Addr: net.JoinHostPort(e.Server, strconv.Itoa(e.Port)), ServerName: e.ServerName, Mode: email.Mode(e.TLS), Roots: roots,
-		Auth: email.Auth(e.Auth), Username: e.Username, Self: string(b.host), From: e.From, To: e.To, Subject: e.Subject, Body: body, Log: b.log,
+		Auth: email.Auth(e.Auth), Username: e.Username, Self: string(b.host), From: e.From, To: e.To, Subject: e.Subject, Body: body,
 	}
 	if e.Username != "" {
 		c.Password = b.secrets.File(e.PasswordFile).Text

@@ -74,6 +74,12 @@ func TestNotifierHasOneTargetForEachEntry(t *testing.T) {
 	if _, err := build(); err == nil || !strings.Contains(err.Error(), "notification target chat") {
 		t.Errorf("%v", err)
 	}
+	if err := n.(notifier).Configure(cfg.Notify); err == nil {
+		t.Error("the new settings are accepted")
+	}
+	if out, err := n.Test(t.Context(), "chat", "maria"); err != nil || !strings.Contains(out[0].Error, "absent") {
+		t.Errorf("the test of a target that cannot be built gives %+v, %v", out, err)
+	}
 }
 
 func TestChatGetsBriefEventsOneASecond(t *testing.T) {

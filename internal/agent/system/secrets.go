@@ -126,7 +126,7 @@ type rereadingSender struct {
 // Send sends a message.
 func (s rereadingSender) Send(ctx context.Context, m notify.Message) error {
 	err := s.Sender.Send(ctx, m)
-	if err != nil {
+	if !notify.Delivered(err) {
 		for _, f := range s.secrets {
 			f.MarkRejected()
 		}

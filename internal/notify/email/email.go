@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/smtp"
 	"net/textproto"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/redact"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Dialer opens connections. netx.Stack implements it.
@@ -64,7 +64,6 @@ type Config struct {
 	To   []string // bare addresses, at least one
 	// Subject and Body are text templates over Fields; empty for the defaults.
 	Subject, Body string
-	Log           *slog.Logger
 }
 
 // Sender sends each mail over a new connection.
@@ -109,8 +108,8 @@ func New(cfg Config) (*Sender, error) {
 	return s, nil
 }
 
-// Send sends one mail to all recipients. It succeeds if the server accepts the mail for at least one
-// of them, because a retry would send duplicates to those.
+// Send sends one mail to all recipients. If the server accepts it for only some of them, the error names the
+// others, and is a notify.Error with Partial set.
 func (s *Sender) Send(ctx context.Context, m notify.Message) error {
 	text, err := s.compose(m)
 	if err != nil {
@@ -170,13 +169,18 @@ func (s *Sender) deliver(ctx context.Context, password string, text []byte) erro
 			return err
 		}
 	}
-	if err := s.envelope(c); err != nil {
+	refused, err := s.envelope(c)
+	if err != nil {
 		return err
 	}
 	if err := data(c, text); err != nil {
 		return err
 	}
 	_ = c.Quit() // The server has accepted the mail, so an error here does not matter.
+	if len(refused) > 0 {
+		err := fmt.Errorf("sent to only %d of %d addresses; the server refused %s", len(s.cfg.To)-len(refused), len(s.cfg.To), plain.List(refused))
+		return &notify.Error{Err: err, Partial: true}
+	}
 	return nil
 }
 
@@ -202,28 +206,25 @@ func (s *Sender) authenticate(c *smtp.Client, password string) error {
 	return nil
 }
 
-// envelope sends MAIL FROM and RCPT TO. A refusal concerns the configured addresses and would hit any
-// other mail too, so it is not marked as permanent, and this mail is retried.
-func (s *Sender) envelope(c *smtp.Client) error {
+// envelope sends MAIL FROM and RCPT TO, and returns the refused recipients, each with the server's answer. It fails
+// if no recipient is left. A refusal concerns the configured addresses and would hit any other mail too, so it is not
+// marked as permanent, and this mail is retried.
+func (s *Sender) envelope(c *smtp.Client) (refused []string, err error) {
 	if err := c.Mail(s.cfg.From); err != nil {
-		return fmt.Errorf("MAIL FROM %s: %w", s.cfg.From, err)
+		return nil, fmt.Errorf("MAIL FROM %s: %w", s.cfg.From, err)
 	}
-	var refused []error
 	for _, to := range s.cfg.To {
-		if err := c.Rcpt(to); err != nil {
-			refused = append(refused, fmt.Errorf("RCPT TO %s: %w", to, err))
-			if _, answered := errors.AsType[*textproto.Error](err); !answered {
-				return errors.Join(refused...) // the connection is lost
-			}
+		err := c.Rcpt(to)
+		if answer, answered := errors.AsType[*textproto.Error](err); answered {
+			refused = append(refused, fmt.Sprintf("%s (%s)", to, answer))
+		} else if err != nil { // The connection is lost.
+			return nil, fmt.Errorf("RCPT TO %s: %w", to, err)
 		}
 	}
 	if len(refused) == len(s.cfg.To) {
-		return errors.Join(refused...)
+		return nil, fmt.Errorf("the server refused %s", plain.List(refused))
 	}
-	for _, err := range refused {
-		s.cfg.Log.Warn("mail server refused a recipient", "error", err)
-	}
-	return nil
+	return refused, nil
 }
 
 func data(c *smtp.Client, text []byte) error {
@@ -297,7 +298,7 @@ func redactError(err error, password string) error {
 	if e == nil {
 		e = &notify.Error{}
 	}
-	return &notify.Error{Err: errors.New(text), RetryAfter: e.RetryAfter, Permanent: e.Permanent}
+	return &notify.Error{Err: errors.New(text), RetryAfter: e.RetryAfter, Permanent: e.Permanent, Partial: e.Partial}
 }
 
 // messageID returns the Message-ID. Every agent derives the same ID for the same event, so that mail

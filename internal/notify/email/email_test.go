@@ -15,7 +15,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"io"
-	"log/slog"
 	"math/big"
 	"mime"
 	"mime/quotedprintable"
@@ -76,7 +75,7 @@ func config(addr string, roots *x509.CertPool) Config {
 	return Config{
 		Net: netx.Real{}, Addr: addr, Mode: StartTLS, Roots: roots, Auth: AuthAuto, Username: "haven",
 		Password: func() (string, error) { return password, nil }, Self: "kvm-01.test",
-		From: "haven@example.org", To: []string{"ops@example.org", "night@example.org"}, Log: slog.New(slog.DiscardHandler),
+		From: "haven@example.org", To: []string{"ops@example.org", "night@example.org"},
 	}
 }
 
@@ -359,6 +358,22 @@ func TestServerHangs(t *testing.T) {
 }
 
 // Each refusal yields its own error and ends the session. A password is sent only over TLS.
+func TestRefusedRecipientsAreNamed(t *testing.T) {
+	cert, roots := authority(t)
+	server := script{cert: cert, at: "second RCPT", say: "550 unknown " + password}
+	c := config("127.0.0.1:25", roots)
+	c.Net, c.To = &server, append(c.To, "late-night@example.org")
+	err := sender(t, c).Send(t.Context(), blocked())
+	if err == nil || !notify.Delivered(err) || !slices.Contains(server.heard, "DATA") {
+		t.Fatalf("%#v; the server heard %q", err, server.heard)
+	}
+	for _, want := range []string{"sent to only 1 of 3 addresses; the server refused night@example.org (550", " and late-night@example.org (550", "[redacted]"} {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%q lacks %q", err, want)
+		}
+	}
+}
+
 func TestServerRefuses(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
@@ -372,8 +387,7 @@ func TestServerRefuses(t *testing.T) {
 		{"STARTTLS refused", script{at: "STARTTLS", say: "454 not now"}, nil, "STARTTLS: 454", false, "STARTTLS"},
 		{"password echoed", script{at: "AUTH", say: "535 no " + password + " here"}, nil, "[redacted]", false, ""},
 		{"sender refused", script{at: "MAIL", say: "550 no"}, nil, "MAIL FROM haven@example.org", false, "MAIL FROM:<haven@example.org>"},
-		{"all recipients refused", script{at: "RCPT", say: "450 later"}, func(c *Config) { c.To = c.To[:1] }, "RCPT TO ops@example.org", false, "RCPT TO:<ops@example.org>"},
-		{"one recipient refused", script{at: "second RCPT", say: "550 unknown"}, nil, "", false, "DATA"},
+		{"all recipients refused", script{at: "RCPT", say: "450 later"}, func(c *Config) { c.To = c.To[:1] }, "the server refused ops@example.org (450", false, "RCPT TO:<ops@example.org>"},
 		{"mail refused for good", script{at: "end", say: "554 spam"}, nil, "DATA: 554", true, "DATA"},
 		{"mail refused for now", script{at: "end", say: "451 later"}, nil, "DATA: 451", false, "DATA"},
 		{"no TLS by name", script{noTLS: true}, func(c *Config) { c.Mode, c.Username = Plain, "" }, "", false, "DATA"},

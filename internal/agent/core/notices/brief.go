@@ -124,6 +124,14 @@ func (ns *Sender) HasBriefTarget() bool {
 	return ok && n.HasBriefTarget()
 }
 
+// Failures returns the targets that this agent has failed to notify for a while.
+func (ns *Sender) Failures() []notify.Failure {
+	if n, ok := ns.d.Notifier.(interface{ Failures() []notify.Failure }); ok {
+		return n.Failures()
+	}
+	return nil
+}
+
 func (ns *Sender) view(f func(*ledger.State)) {
 	if ns.d.Ledger != nil {
 		ns.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { f(s) })
