@@ -38,7 +38,7 @@ var absentMetrics = []string{
 	"haven_lease_held",     // fencing.lease is off
 	"haven_vms_awaiting_operator",
 	"haven_hold_age_seconds", "haven_holds", "haven_notices_total", "haven_recovery_phase_seconds", "haven_watchdog_life_age_seconds",
-	"haven_vm_guest_status", "haven_refused_total", "haven_fence_device_ok", "haven_fence_device_test_age_seconds",
+	"haven_vm_guest_status", "haven_vm_up", "haven_refused_total", "haven_fence_device_ok", "haven_fence_device_test_age_seconds",
 	"haven_notifications_dropped_total", "haven_notifications_failed_total", "haven_notifications_queued", "haven_notifications_sent_total",
 	"haven_capacity_missing_bytes", "haven_survived_host_failures", // exported after ten seconds
 }

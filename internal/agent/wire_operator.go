@@ -45,7 +45,7 @@ func (a *Agent) newViews() *views.Views {
 		Version: a.d.Version, Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Actions: a.master.Actions,
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
 		Master: a.master.Reconciler, Planner: a.planner, Power: a.power, Reporter: a.report,
-		SelfCheck: a.detect.SelfCheck, Platform: a.platform, Inventory: a.vmWatcher,
+		SelfCheck: a.detect.SelfCheck, Platform: a.platform, Inventory: a.vmWatcher, Notices: a.notices,
 		Rebalance: func() string { return a.rebalance.Summary() },
 	})
 }

@@ -70,6 +70,8 @@ type app struct {
 
 	configReported bool // the errors of the configuration were printed
 
+	plugin *pluginResult // set by "status --nagios", and printed by Run
+
 	targets map[*cobra.Command]*target // of the commands that talk to an agent
 }
 
@@ -86,6 +88,9 @@ func Run(ctx context.Context, env Env) int {
 	root.SetErr(env.Stderr)
 	a.addUsageChecksToBuiltins(root)
 	cmd, err := execute(ctx, root, env.Args)
+	if hasNagiosFlag(env.Args) && (cmd.CommandPath() == "haven status" || cmd == root) {
+		return finishAsPlugin(env.Stdout, a.plugin, err)
+	}
 	if err == nil {
 		return ExitOK
 	}

@@ -20,14 +20,19 @@ func (a *app) status() *cobra.Command {
 		Long: `Show the cluster's health. Each problem, and each incident that ended in the
 last hour, is summarised: what happened, which VMs are affected, and what to do.
 This works on any host, also when there is no master.`,
-		Example: "  haven status\n  haven status --watch\n  haven status --check || echo \"exit code $?: 5 is not healthy\"",
+		Example: "  haven status\n  haven status --watch\n  haven status --nagios\n  haven status --check || echo \"exit code $?: 5 is not healthy\"",
 	}
 	to := a.addTargetFlags(cmd)
 	check := cmd.Flags().Bool("check", false, "exit with 5 if unhealthy, or a failed host's VMs would not restart")
 	watch := cmd.Flags().Bool("watch", false, "keep updating the status until interrupted")
 	verbose := cmd.Flags().BoolP("verbose", "v", false, "list all readiness problems, also during an incident")
-	cmd.MarkFlagsMutuallyExclusive("check", "watch")
+	nagios := cmd.Flags().Bool("nagios", false, "print one line; exit with 1 for a risk, 2 for an outage, 3 if unknown")
+	cmd.MarkFlagsMutuallyExclusive("check", "watch", "nagios")
+	cmd.MarkFlagsMutuallyExclusive("verbose", "nagios")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *nagios && a.json() {
+			return usagef("--nagios and --output cannot be used together")
+		}
 		if *watch {
 			return a.watch(cmd.Context(), to, *verbose)
 		}
@@ -48,9 +53,12 @@ This works on any host, also when there is no master.`,
 		if err != nil {
 			return err
 		}
-		if a.json() {
+		switch {
+		case *nagios:
+			a.plugin = pluginResultOf(st)
+		case a.json():
 			a.printRaw(doc)
-		} else {
+		default:
 			a.showStatus(st, *verbose || *check)
 			if *verbose {
 				a.showLastResort(st)

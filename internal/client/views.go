@@ -316,6 +316,8 @@ type Status struct {
 	VMs       int    `json:"vms"`
 	VMsUp     int    `json:"vms_up"`
 	Incidents int    `json:"incidents_open"`
+	// VMsUnknown counts the protected VMs that should run and are in an unknown state. VMsUp does not count them.
+	VMsUnknown int `json:"vms_unknown,omitempty"`
 	// VMsNotWorking counts the VMs, protected or not, whose guests do not work. VMsUp may count them too.
 	VMsNotWorking int `json:"vms_not_working,omitempty"`
 	// ActionRequired lists what waits for an operator, at most 50 entries.

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -27,7 +28,7 @@ func withMetrics(t *testing.T, script func(d *desk, scrape func() string)) {
 			if handler, ok := handlers.Load(d.Master()); ok {
 				handler.(http.Handler).ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 			}
-			return strings.Join(regexp.MustCompile(`(?m)^haven_(vms|failover|rolling|holds|host_verdict).*\n`).FindAllString(page.Body.String(), -1), "")
+			return strings.Join(regexp.MustCompile(`(?m)^haven_(vms|vm_up|failover|rolling|holds|host_verdict).*\n`).FindAllString(page.Body.String(), -1), "")
 		})
 	})
 }
@@ -40,6 +41,40 @@ func TestMetricsCountDownVMsAsTheStatusDoes(t *testing.T) {
 		if page := scrape(); !strings.Contains(page, `haven_vms{state="waiting"} 1`) || !strings.Contains(page, `haven_vms{state="running"} 2`) {
 			d.Broken("the metrics differ from the status:\n%s", page)
 		}
+	})
+}
+
+func TestMonitoringFollowsEachVM(t *testing.T) {
+	withMetrics(t, func(d *desk, scrape func() string) {
+		expectVM := func(desired string, up, series int) {
+			want := d.fill(fmt.Sprintf(`haven_vm_up{desired=%q,uuid=%q,vm="{vm}"} %d`, desired, d.vm(), up))
+			if page := scrape(); !strings.Contains(page, want) || strings.Count(page, "haven_vm_up{") != series {
+				d.Broken("want %s among %d series:\n%s", want, series, page)
+			}
+		}
+		const plugin = "haven status --nagios"
+		expectVM("running", 1, 3)
+		d.expect(plugin, 0, `^HAVEN OK: All 3 hosts are healthy.* \| hosts_up=3;;;0;3 vms_up=3;;;0;3 `)
+
+		d.h.PowerOff(true)
+		d.Sleep(time.Minute)
+		expectVM("running", 0, 3)
+		d.expect(plugin, 2, "^HAVEN CRITICAL: {host} has failed; 1 VM is down")
+
+		d.follow(confirmHost, true)
+		d.Recovered(time.Minute, d.h.N())
+		d.Sleep(5 * time.Second)
+		expectVM("running", 1, 3)
+		d.expect(plugin, 1, "^HAVEN WARNING: {host} .*all 3 protected VMs run")
+
+		d.expect("haven vm shutdown {vm} --wait", 0)
+		d.expect(fmt.Sprint("haven vm unprotect vm", d.at.N()), 0)
+		d.Sleep(5 * time.Second)
+		expectVM("stopped", 0, 2)
+
+		otherThan(d.Cluster, d.h).KillAgent()
+		d.Sleep(30 * time.Second)
+		d.expect(plugin, 3, `^HAVEN UNKNOWN: [^|]* has no quorum[^|]*$`)
 	})
 }
 

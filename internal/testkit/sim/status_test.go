@@ -131,6 +131,55 @@ func TestRollReadsAsPlannedWork(t *testing.T) {
 	})
 }
 
+func TestMigratingVMsCountAsRunning(t *testing.T) {
+	for name, tt := range map[string]struct {
+		command string
+		lasts   time.Duration
+	}{
+		"maintenance": {"haven maintenance on {host} --migrate", 30 * time.Second},
+		"roll":        {fullRoll + " --detach", 2 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			whenReady(t, func(s *sim.Scenario) {
+				installed(3, setup.Plan{})(s)
+				s.VMs, s.BootTakes = 6, 10*time.Second
+			}, func(d *desk) {
+				d.expect(tt.command, 0)
+				moved := false
+				for end := d.Now() + tt.lasts; d.Now() < end; d.Sleep(20 * time.Millisecond) {
+					moved = moved || !slices.Contains(d.World.RunsOn(d.vm()), d.h.ID)
+					master := d.Master()
+					if master == nil {
+						continue
+					}
+					if st, err := d.Status(master); err == nil && !st.Stale && st.VMsUp < st.VMs {
+						d.Broken("the status says: %s", st.Sentence)
+						return
+					}
+				}
+				if !moved {
+					d.Broken("no VM has left %s", d.h.ID)
+				}
+			})
+		})
+	}
+}
+
+func TestStatusWarnsOfAFailingNotificationTarget(t *testing.T) {
+	withMessages(t, 3, nil, func(r reader) {
+		const test = "haven notify test --target ops"
+		r.box.down.Store(true)
+		r.expect("haven disarm --reason test", 0)
+		r.expect("haven arm", 0)
+		r.Sleep(2 * time.Minute)
+		r.expect("haven status --check", 0, "WARNING: Notifications to ops fail .* Then run on "+string(r.at.ID)+": "+test)
+		r.expect("haven status --nagios", 1, "^HAVEN WARNING: Notifications to ops fail")
+		r.box.down.Store(false)
+		r.expect(test, 0)
+		r.expect("haven status", 0, "!Notifications")
+	})
+}
+
 func TestIncidentKeepsItsOutcome(t *testing.T) {
 	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
 		var targets []*sim.Host

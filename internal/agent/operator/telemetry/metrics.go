@@ -238,6 +238,25 @@ func (mt *Metrics) measureRecovery(m *prom.Metrics) {
 				emit(float64(n), state)
 			}
 		})
+	m.GaugesFunc("vm_up", "1 while a protected VM is known to run, otherwise 0. The label desired is running, or stopped if it is meant to be off. Master only.",
+		[]string{"vm", "uuid", "desired"}, mt.emitVMsUp)
+}
+
+// emitVMsUp emits a series for each protected VM. It has no label for the host, so that a failover does not end it.
+func (mt *Metrics) emitVMsUp(emit emit) {
+	if !mt.d.Consensus.IsMaster() {
+		return
+	}
+	mt.d.Views.EachVM(func(s *ledger.State, vm *ledger.VM, is summary.VMCondition) {
+		desired := ledger.DesiredRunning
+		switch vmState(s, vm, is) {
+		case vmUnprotected:
+			return
+		case vmStopped:
+			desired = ledger.DesiredStopped
+		}
+		emit(prom.Bool(is == summary.Running), vm.Name, string(vm.ID), string(desired))
+	})
 }
 
 type holdKey struct{ scope, reason string }

@@ -7,6 +7,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/agent/core/inventory"
 	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/host/report"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/agent/master"
@@ -39,6 +40,7 @@ type Deps struct {
 	Heartbeats *heartbeat.Stores
 	Hosts      *members.List
 	Master     *master.Reconciler
+	Notices    *notices.Sender
 	Planner    *predict.Planner
 	Platform   *platform.Manager
 	Power      *power.Devices

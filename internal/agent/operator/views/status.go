@@ -34,6 +34,7 @@ func (vw *Views) Ready() (any, error) {
 // Status returns the cluster status as this agent sees it.
 func (vw *Views) Status() client.Status {
 	st := vw.FullStatus()
+	st.Summaries = summary.WithFailingTargets(st, vw.d.Notices.Failures(), time.Now())
 	shown := min(len(st.Summaries), maxSummaries)
 	st.Summaries, st.SummariesOmitted = st.Summaries[:shown], len(st.Summaries)-shown
 	return st
@@ -55,7 +56,8 @@ func (vw *Views) BriefStatus() client.Status {
 	return st
 }
 
-// FullStatus is like Status, but omits no summary.
+// FullStatus is the status from which messages are made. Unlike Status, it does not limit the number of summaries. It
+// leaves out failing notification targets, which a new master would take for repaired.
 func (vw *Views) FullStatus() client.Status {
 	st := vw.BriefStatus()
 	j := vw.d.Detector.Latest()
@@ -119,6 +121,9 @@ func (r *viewBuilder) countVMs(st *client.Status) {
 			st.VMs++
 			if vm.Condition == summary.Running {
 				st.VMsUp++
+			}
+			if vm.Condition == summary.Unknown {
+				st.VMsUnknown++
 			}
 		}
 	}
