@@ -20,11 +20,14 @@ const (
 	autoSaveAllowance = 2 * time.Minute
 )
 
+// HasAutoShutdown reports whether the text of a qemu.conf has libvirt's daemon stop the guests in a shutdown of the host.
+func HasAutoShutdown(qemuConf []byte) bool { return autoShutdownOn.Match(qemuConf) }
+
 // AutoShutdownTime returns how long libvirt's daemon may take to stop the guests in a shutdown of the host. It is 0 if
 // qemu.conf leaves that to libvirt-guests, which is the default.
 func (o Options) AutoShutdownTime() time.Duration {
 	text, _ := os.ReadFile(o.qemuConf()) // Without it, libvirt has its defaults.
-	if !autoShutdownOn.Match(text) {
+	if !HasAutoShutdown(text) {
 		return 0
 	}
 	wait := defaultAutoShutdownWait

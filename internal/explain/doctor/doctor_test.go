@@ -193,6 +193,7 @@ func TestEachFactCounts(t *testing.T) {
 		{"no gate", func(s *Collected) { one(s).Boot.GateEnabled = haven.No }, "fail boot [kvm-02] not enabled"},
 		{"gate elsewhere", func(s *Collected) { one(s).Boot.UnguardedDataDir = "/srv/haven" }, "fail boot [kvm-02] /srv/haven"},
 		{"QEMU's user owns the store", func(s *Collected) { one(s).Stores[0].OwnedByQEMU = true }, "warn stores [kvm-02] belongs to QEMU's user"},
+		{"nothing stops the guests", func(s *Collected) { one(s).Boot.LibvirtGuestsEnabled, one(s).Boot.AutoShutdown = haven.No, haven.No }, "warn boot [kvm-02] libvirt-guests is not enabled"},
 		{"guests are suspended", func(s *Collected) { one(s).Boot.OnShutdown = "suspend" }, "warn boot [kvm-02] suspends"},
 		{"device fails", device(func(d *client.DeviceStatus) { d.Failed, d.Detail = "auth", "refused" }), "fail fencing [kvm-02] (auth): refused"},
 		{"device not tested", device(func(d *client.DeviceStatus) { d.Tested = time.Time{} }), "warn fencing [kvm-02] not tested"},
@@ -247,6 +248,18 @@ func TestEachFactCounts(t *testing.T) {
 	for _, c := range Checks() {
 		if !seen[c] {
 			t.Errorf("no fact here fails check %s", c)
+		}
+	}
+}
+
+func TestLibvirtGuestsIsNotMissedIfLibvirtMayStopTheGuests(t *testing.T) {
+	for _, auto := range []haven.Tri{haven.Yes, haven.Unknown} {
+		s := healthy()
+		s.Facts[0].Boot.LibvirtGuestsEnabled, s.Facts[0].Boot.AutoShutdown = haven.No, auto
+		for _, f := range Examine(*s).Findings {
+			if f.Weight != OK {
+				t.Errorf("auto_shutdown is %v: %s", auto, f.Found)
+			}
 		}
 	}
 }

@@ -194,6 +194,8 @@ type Boot struct {
 	// suspend or shutdown.
 	LibvirtGuestsEnabled haven.Tri `json:"guests"`
 	OnShutdown           string    `json:"on_shutdown,omitempty"`
+	// AutoShutdown says whether qemu.conf has libvirt's own daemon stop the guests.
+	AutoShutdown haven.Tri `json:"auto_shutdown,omitempty"`
 	// DisabledUnits are those of Haven's services that systemd does not start at boot.
 	DisabledUnits []string `json:"disabled_units,omitempty"`
 	// TransientNetworks are the active libvirt networks that have no stored definition.

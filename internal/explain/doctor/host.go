@@ -166,6 +166,11 @@ func checkBoot(b *reportBuilder, f *Facts) {
 		b.ok(f.Host, "the boot gate is enabled")
 	case haven.Unknown:
 	}
+	if f.Boot.LibvirtGuestsEnabled == haven.No && f.Boot.AutoShutdown == haven.No {
+		b.warn(f.Host, "libvirt-guests is not enabled, so nothing stops the VMs in order when the host shuts down",
+			"They are killed, and Haven does not see them end. It takes a long reboot, as for a firmware update, for a hang, and may cut the power.",
+			"Run 'systemctl enable --now libvirt-guests'.")
+	}
 	if f.Boot.LibvirtGuestsEnabled == haven.Yes && f.Boot.OnShutdown == "suspend" {
 		b.warn(f.Host, "libvirt-guests suspends VMs to disk when the host shuts down",
 			"A VM that restarts on another host meanwhile loses its saved memory, and boots as after a crash.",

@@ -5,6 +5,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func TestShutdownActionDefaultsToTheInstalledScript(t *testing.T) {
@@ -34,4 +37,23 @@ func TestShutdownActionDefaultsToTheInstalledScript(t *testing.T) {
 			t.Errorf("%+v: got %s", tt, got)
 		}
 	}
+}
+
+func TestAutoShutdownIsReadFromQEMUConf(t *testing.T) {
+	m := NewMachine(t.TempDir())
+	want := func(conf string, want haven.Tri) {
+		t.Helper()
+		if got := m.autoShutdown(); got != want {
+			t.Errorf("qemu.conf %s: got %v, want %v", conf, got, want)
+		}
+	}
+	want("is missing", haven.No)
+
+	path := m.path("etc/libvirt/qemu.conf")
+	must.NoError(t, os.MkdirAll(path, 0o700))
+	want("cannot be read", haven.Unknown)
+
+	must.NoError(t, os.Remove(path))
+	must.NoError(t, os.WriteFile(path, []byte(`auto_shutdown_try_shutdown = "all"`), 0o600))
+	want("sets it", haven.Yes)
 }

@@ -109,6 +109,7 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	t.Clock.Synchronised = synchronised()
 	t.Boot = doctor.Boot{
 		GateEnabled: m.unitEnabled("haven-gate.service"), LibvirtGuestsEnabled: m.unitEnabled("libvirt-guests.service"), OnShutdown: m.onShutdown(),
+		AutoShutdown: m.autoShutdown(),
 	}
 	t.Watchdog.Present, t.Watchdog.Users = m.watchdogs()
 	if len(t.Watchdog.Present) > 0 && m.systemdFeedsWatchdog() {

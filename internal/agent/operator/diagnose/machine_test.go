@@ -55,7 +55,7 @@ func TestMachineFactsAreReadFromItsFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := (doctor.Boot{GateEnabled: haven.Yes, LibvirtGuestsEnabled: haven.No, OnShutdown: "shutdown"}); !reflect.DeepEqual(f.Boot, want) {
+	if want := (doctor.Boot{GateEnabled: haven.Yes, LibvirtGuestsEnabled: haven.No, OnShutdown: "shutdown", AutoShutdown: haven.No}); !reflect.DeepEqual(f.Boot, want) {
 		t.Errorf("boot %+v, want %+v", f.Boot, want)
 	}
 	gate := filepath.Join(root, "usr/lib/systemd/system/haven-gate.service")
