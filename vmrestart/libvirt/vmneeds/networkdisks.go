@@ -74,7 +74,7 @@ func appendIfServed(all []ServedDisk, image *libvirtxml.DomainDiskSource) []Serv
 }
 
 // ServedDisksInNeeds lists the served images whose servers a definition may not name: the volumes of iscsi-direct
-// pools, and backing files that libvirt found in image headers. The identity of an iSCSI backing file has no server.
+// pools, and backing files that libvirt found in image headers.
 func ServedDisksInNeeds(needs haven.VMNeeds) (all []ServedDisk) {
 	for _, need := range needs.Host {
 		if need.Kind != NeedVolume {
