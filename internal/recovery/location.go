@@ -145,6 +145,10 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 		}
 		// A user who destroyed the stale copy may also have stopped the VM, or moved it out of the cluster (P1).
 		own, _ := vl.inventories.lastAnswer(vm.Owner).Find(vm.ID)
+		if !vl.hasStaleCopy(vm) && vl.destroyedPausedCopy(vm, own) {
+			vl.giveUpOutside(vm, whyMayRunOutside(vm, fmt.Sprintf("the paused copy that its migration had left on %s was destroyed, and no host of the cluster has it", vm.Owner)))
+			return
+		}
 		if !vl.reachedCluster(s, vm) || (vl.hasStaleCopy(vm) && own.StateClass() == haven.ClassStopped) {
 			seen := "was seen on no host of the cluster since"
 			if vl.hasStaleCopy(vm) {

@@ -50,7 +50,16 @@ func (vl *vmLocator) interruptedHold(s *ledger.State, vm *ledger.VM, info haven.
 	case at != "" || vl.hasStaleCopy(vm):
 		return staleCopyHold(vm, at)
 	}
-	return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration was interrupted and left it paused. If no other host has a copy, run: virsh resume " + vmArgument(vm.Name)}
+	return haven.Hold{Reason: haven.HoldPaused, Detail: fmt.Sprintf("its migration was interrupted and left it paused. "+
+		"If it may have run on the target, even briefly, a resume would damage its disks, so run 'havend --destroy-copy %s'. "+
+		"Otherwise run: virsh resume %[1]s", vmArgument(vm.Name))}
+}
+
+// destroyedPausedCopy reports whether the owner's report of an inactive VM shows the end of a copy that a migration by
+// hand had left paused. The VM may have continued on the target unseen, so that is no stop of the VM (P7).
+func (vl *vmLocator) destroyedPausedCopy(vm *ledger.VM, own haven.VMInfo) bool {
+	leftPaused := vm.Hold.Reason == haven.HoldPaused || !vl.pausedSince[vm.ID].IsZero()
+	return vm.MigratesByHand() && leftPaused && own.Reason == "destroyed"
 }
 
 // trackRunElsewhere looks for a migrating VM whose owner cannot report its state. If the VM runs

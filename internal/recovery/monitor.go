@@ -240,6 +240,9 @@ func (mon *vmMonitor) classifyVanished(s *ledger.State, vm *ledger.VM, view Host
 	case !listed:
 		return vanishedUnlisted
 	case stopped && !shutDownLate && !mon.responses.wasStoppedByHaven(s, vm, view):
+		if mon.locations.destroyedPausedCopy(vm, info) {
+			return vanishedMoved
+		}
 		return vanishedStopped
 	case view.HungStore != "":
 		return vanishedOnHungStorage

@@ -279,10 +279,10 @@ var table = map[string]Row{
 	},
 	haven.HoldPaused: {
 		Title:     "the VM is paused unexpectedly",
-		EndedBy:   "'virsh resume', or 'havend --destroy-copy' and 'virsh start'",
+		EndedBy:   "'virsh resume', or 'havend --destroy-copy' and a new start",
 		Advice:    Advice{details, showVM},
 		Predicted: PredictedProblem{"migration-interrupted", "{detail} is paused by an interrupted migration and may run outside the cluster, so it would not be restarted", "If it ran nowhere else, resume it with virsh on {host}; otherwise remove it there with 'havend --destroy-copy'"},
-		Manual:    Manual{"VM", "It is paused after a guest crash, a QEMU error or an interrupted job or migration.", "Follow the hold's text: a crashed guest [needs a restart](vm-states.md#getting-a-vm-running). Otherwise run `virsh resume`, or `havend --destroy-copy VM` and, if it runs nowhere else, `virsh start`."},
+		Manual:    Manual{"VM", "It is paused after a guest crash, a QEMU error or an interrupted job or migration.", "Follow the hold's text: a crashed guest [needs a restart](vm-states.md#getting-a-vm-running). Otherwise run `virsh resume`, or `havend --destroy-copy VM` and, if it runs nowhere else, `virsh start`. After a migration by hand, run `haven vm retry VM` instead of `virsh start`."},
 	},
 	haven.HoldIdentity: {
 		Title:     "a fence device may belong to another host",
