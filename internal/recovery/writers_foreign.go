@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/haven-ha/haven"
@@ -27,7 +28,9 @@ func ForeignImages(s *ledger.State, in Input, id haven.VMID, host haven.HostID, 
 		reported.Set(h, h, slices.Concat(view.LastInventory().Writers, view.LastInventory().BackingFiles), in.Now)
 	}
 	var recorded diskid.Index[haven.VMID]
-	for _, other := range s.VMs {
+	// A recorded VM that is shut off may never have run, and only a run is sure to show its backing files.
+	others := slices.AppendSeq(recordedWhere(s, (*ledger.VM).Runs), maps.Values(s.VMs))
+	for _, other := range others {
 		disks := readOnlyDisks(other)
 		for _, disk := range other.Facts.Needs.Writes {
 			disks = append(disks, haven.DiskWriter{VM: other.ID, Disk: disk})
@@ -67,7 +70,7 @@ func withUnknownBacking(s *ledger.State, in Input, reported, recorded []*diskid.
 		known[o.VM] = known[o.VM] || !slices.Contains(in.Hosts[o.Host].LastInventory().BackingUnknown, o.VM)
 	}
 	for _, o := range recorded { // The list of a VM's needs has all its images.
-		known[o.VM] = known[o.VM] || len(s.VMs[o.VM].Facts.Needs.Host) > 0
+		known[o.VM] = known[o.VM] || len(s.RecordOf(o.VM).Facts.Needs.Host) > 0
 	}
 	for _, o := range slices.Concat(reported, recorded) {
 		if !known[o.VM] {
@@ -80,7 +83,7 @@ func withUnknownBacking(s *ledger.State, in Input, reported, recorded []*diskid.
 // errUnknownBacking explains that an image of another VM may be an overlay of a disk of vm.
 func errUnknownBacking(s *ledger.State, in Input, vm *ledger.VM, image string, user *diskid.Writer) error {
 	info, _ := in.Hosts[user.Host].LastInventory().Find(user.VM)
-	if other := s.VMs[user.VM]; other != nil {
+	if other := s.RecordOf(user.VM); other != nil {
 		info.Name = other.Name
 	}
 	name := cmp.Or(info.Name, string(user.VM))
