@@ -12,18 +12,22 @@ type HandStart struct {
 	Host haven.HostID `json:"host"`
 	// At is the master's time just before the start.
 	At time.Time `json:"at"`
-	// Epoch is the VM's epoch when the claim ended.
+	// Epoch is the VM's epoch when the claim ended, or 0 if it has been a recorded VM since the start.
 	Epoch haven.Epoch `json:"epoch"`
 }
 
 // recordHandStart records the result of the claim that c ends. Below level 8, c has no result.
 func (s *State) recordHandStart(c EndClaim) {
-	vm := s.VMs[c.VM]
+	vm := s.RecordOf(c.VM)
 	claim, claimed := s.Claims[c.VM]
 	if vm == nil || !claimed || !c.Ran {
 		return
 	}
-	vm.HandStart = HandStart{Host: claim.Host, At: claim.At, Epoch: vm.Epoch}
+	vm.HandStart = HandStart{Host: claim.Host, At: claim.At}
+	if s.Recorded[c.VM] != nil {
+		return
+	}
+	vm.HandStart.Epoch = vm.Epoch
 	if !vm.IsStopped() {
 		return
 	}

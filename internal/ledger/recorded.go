@@ -115,6 +115,7 @@ func (s *State) takeOverRecorded(vm *VM) {
 		vm.Firmware = old.Firmware
 	}
 	vm.Baseline = old.Baseline
+	vm.HandStart = old.HandStart
 	if old.OwnerBoot != vm.OwnerBoot || vm.Desired != DesiredRunning {
 		vm.forgetFlows()
 	}
@@ -133,6 +134,9 @@ func (s *State) keepAsRecorded(vm *VM, confirmed bool) {
 		Unprotected: true, Autostart: vm.Autostart, Desired: vm.Desired, Phase: PhaseOwned, Epoch: vm.Epoch,
 		Owner: vm.Owner, OwnerBoot: vm.OwnerBoot, LastHost: vm.Owner,
 		LeftoverDefinitionHosts: vm.LeftoverDefinitionHosts, Baseline: vm.Baseline,
+	}
+	if began := vm.LastBegan(); !began.IsZero() {
+		kept.HandStart = HandStart{Host: vm.Owner, At: began}
 	}
 	if confirmed {
 		kept.OwnerState = s.Hosts[vm.Owner].State

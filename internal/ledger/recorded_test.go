@@ -100,6 +100,26 @@ func TestRecordedVMStartsOnlyForAnOperatorAfterItsHostIsLost(t *testing.T) {
 	}
 }
 
+// P10: memory that was saved before that start is outdated.
+func TestRecordedVMKeepsItsLastStart(t *testing.T) {
+	claimed := with(withRecorded(), ClaimStart{Claim{VM: vm1, Host: "b", Boot: "b1", At: stamp}})
+	if s := build(t, with(claimed, EndClaim{VM: vm1, Index: pos.Index})...); s.Recorded[vm1].HandStart.Host != "" {
+		t.Errorf("a start that failed is kept: %+v", s.Recorded[vm1].HandStart)
+	}
+	ran := with(claimed, EndClaim{VM: vm1, Index: pos.Index, Ran: true}, recordOn("b"))
+	protected := with(ran, protect(vm1, "b", "b1"))
+	for name, commands := range map[string][]Command{
+		"recorded":       ran,
+		"protected":      protected,
+		"recorded again": with(protected, UnprotectVM{VM: vm1, Epoch: build(t, protected...).VMs[vm1].Epoch, Host: "b", Boot: "b1", Record: true}),
+	} {
+		vm := build(t, commands...).RecordOf(vm1)
+		if vm.HandStart.Host != "b" || !vm.LastBegan().Equal(stamp) {
+			t.Errorf("%s: the last start is %+v", name, vm.HandStart)
+		}
+	}
+}
+
 func TestCancelledStartOfRecordedVMAllowsNoOrder(t *testing.T) {
 	stop := StopVM{VM: vm1, Epoch: 1, By: "op", At: stamp}
 	for name, before := range map[string][]Command{"current": nil, "outdated": {noteDisks(2, 20)}} {

@@ -36,6 +36,9 @@ func CheckClaim(s *ledger.State, in Input, cfg Config, c ledger.Claim, departed 
 		inUse := InUseError{fmt.Errorf("%s. Stop that VM first, or mark the disk as shareable in both VMs", hold.Detail)}
 		return otherVMError{inUse, hold.Writer, hold.WriterHost}
 	}
+	if err := checkNotBelowOwnSnapshot(s, c); err != nil {
+		return err
+	}
 	return m.writers.checkNoClones(s, writer)
 }
 

@@ -46,6 +46,24 @@ func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 	return nil
 }
 
+// checkNotBelowOwnSnapshot returns an error if an unprotected VM would write to one of its own backing files, as from a
+// definition that is older than a snapshot on another host (P10). Other changes of its disks pass: the ledger does not
+// follow all its runs, so the claimant's definition may be the newer one.
+func checkNotBelowOwnSnapshot(s *ledger.State, c ledger.Claim) error {
+	vm := s.RecordOf(c.VM)
+	if vm == nil || !vm.Unprotected || vm.Owner == c.Host {
+		return nil
+	}
+	for _, disk := range c.Writes {
+		isDisk := func(file haven.WritableDisk) bool { return diskid.SameDisk(file, disk, false) }
+		if slices.ContainsFunc(vm.Facts.Needs.Backing, isDisk) {
+			return fmt.Errorf("its definition here may be outdated: on %s, its disk %s is the backing file of a snapshot, which this start would damage. "+
+				"Start it on %[1]s, or define it here from the output of 'haven vm show %[3]s --xml'", vm.Owner, disk.Name, vmArgument(vm.Name))
+		}
+	}
+	return nil
+}
+
 // usersOf returns the other VMs in an index that have w's disk. If either host could not identify the
 // file, the paths are compared.
 func usersOf[S comparable](x *diskid.Index[S], w *diskid.Writer) []*diskid.Writer {

@@ -97,6 +97,31 @@ func TestBackingFilesOutlastAnEditOfAStoppedClone(t *testing.T) {
 	}
 }
 
+func TestUnprotectedVMDoesNotStartBelowItsSnapshot(t *testing.T) {
+	base := haven.WritableDisk{Name: "/srv/db.img", ID: "f1:nfs4:8::i:j"}
+	snapshot := haven.WritableDisk{Name: "/srv/db.snap1", ID: "f1:nfs4:9::k:l"}
+	other := haven.WritableDisk{Name: "/srv/new.img", ID: "f1:nfs4:10::m:n"}
+	for name, tt := range map[string]struct {
+		host haven.HostID
+		disk haven.WritableDisk
+		want string
+	}{
+		"an old definition":    {"c", base, "on b, its disk /srv/db.img is the backing file of a snapshot"},
+		"the current one":      {"c", snapshot, "<nil>"},
+		"another disk":         {"c", other, "<nil>"},
+		"a revert on its host": {"b", base, "<nil>"},
+	} {
+		w := newWriterWorld(t, diskOnNFS)
+		claim := w.claimOf("db", tt.host, tt.disk)
+		vm := &ledger.VM{ID: claim.VM, Name: "db", Owner: "b", Unprotected: true, Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped}
+		vm.Facts.Needs = haven.VMNeeds{Writes: []haven.WritableDisk{snapshot}, Backing: []haven.WritableDisk{base}}
+		w.state.Recorded = map[haven.VMID]*ledger.VM{vm.ID: vm}
+		if err := CheckClaim(w.state, w.input(), w.cfg, claim, false); !strings.Contains(fmt.Sprint(err), tt.want) {
+			t.Errorf("%s: got %v, want %s", name, err, tt.want)
+		}
+	}
+}
+
 func TestOnlyDisksOfUnrelatedVMsAreForeign(t *testing.T) {
 	image := haven.WritableDisk{Name: "/srv/guest.img", ID: "f1:nfs4:8::i:j"}
 	used := []haven.DiskWriter{{VM: "guest", Disk: haven.WritableDisk{Name: "/link/guest.img", ID: image.ID}}}
@@ -136,6 +161,33 @@ func TestOnlyDisksOfUnrelatedVMsAreForeign(t *testing.T) {
 			if err != nil && !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %q lacks %q", name, err, want)
 			}
+		}
+	}
+}
+
+// The master has no report of b, as when b was the master before it.
+func TestDiskOfAnUnprotectedVMIsForeignByItsRecord(t *testing.T) {
+	image := haven.WritableDisk{Name: "/srv/guest.img", ID: "f1:nfs4:8::i:j"}
+	for name, tt := range map[string]struct {
+		desired ledger.Desired
+		images  []haven.WritableDisk
+		foreign bool
+	}{
+		"unrelated": {ledger.DesiredRunning, []haven.WritableDisk{image}, true},
+		"a clone":   {ledger.DesiredRunning, []haven.WritableDisk{image, diskOnNFS}, false},
+		"shut off, so its backing files may be missing": {ledger.DesiredStopped, []haven.WritableDisk{image}, false},
+	} {
+		w := newWriterWorld(t, diskOnNFS)
+		guest := &ledger.VM{ID: "guest", Owner: "b", LastHost: "b", Unprotected: true, Phase: ledger.PhaseOwned, Desired: tt.desired}
+		guest.Facts.Needs.Writes = []haven.WritableDisk{image}
+		for _, needed := range tt.images {
+			guest.Facts.Needs.Host = append(guest.Facts.Needs.Host, haven.Need{Kind: haven.NeedDisk, Name: needed.Name, Value: needed.ID})
+		}
+		w.state.Recorded = map[haven.VMID]*ledger.VM{guest.ID: guest}
+
+		got, err := ForeignImages(w.state, w.input(), w.web.ID, "c", []haven.WritableDisk{image})
+		if err != nil || (len(got) > 0) != tt.foreign {
+			t.Errorf("%s: foreign are %v, and the error is %v", name, got, err)
 		}
 	}
 }

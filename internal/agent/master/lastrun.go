@@ -13,11 +13,14 @@ import (
 )
 
 // lastRun describes where a VM last ran, and with which disks. A host on which a user is starting the VM uses this to
-// detect an outdated definition or managed-save image (P10). It returns nil for an unprotected VM.
+// detect an outdated definition or managed-save image (P10).
 func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
-	vm := s.VMs[c.VM]
-	if vm == nil || vm.Unprotected {
+	vm := s.RecordOf(c.VM)
+	if vm == nil {
 		return nil
+	}
+	if vm.Unprotected {
+		return lastUnprotectedRun(vm, c)
 	}
 	r, source := vm.Revision, vm.Facts.Source
 	last := &peer.LastRun{Host: cmp.Or(r.Seen.Host, vm.LastHost, vm.Owner)}
@@ -61,6 +64,17 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	last.Confirmed = r.OldAccepted || (!mayHaveRunUnseen && (last.OwnDefinitionCounts || stored.DiskSum == last.Disks))
 	last.SameDisks = last.Disks == source.DiskSum && sameDisks(c.Writes, vm.Facts.Needs.Writes)
 	return last
+}
+
+// lastUnprotectedRun returns the last known start of an unprotected VM, if another host made it and may have changed the
+// claimant's disks. The ledger misses starts without a master, so only the time of a save shows that it is outdated.
+func lastUnprotectedRun(vm *ledger.VM, c ledger.Claim) *peer.LastRun {
+	start := vm.HandStart
+	isShared := func(disk haven.WritableDisk) bool { return diskid.Shared(disk.ID) }
+	if start.Host == "" || start.Host == c.Host || !slices.ContainsFunc(c.Writes, isShared) {
+		return nil
+	}
+	return &peer.LastRun{Host: start.Host, Began: start.At}
 }
 
 // diskSumOf returns the checksum of the disks of a definition that was recorded without one, or 0 if it cannot be read.

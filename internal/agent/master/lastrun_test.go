@@ -2,10 +2,12 @@ package master
 
 import (
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -76,6 +78,28 @@ func TestLastRunOfARecordWithoutAChecksum(t *testing.T) {
 		last := lastRun(s, recovery.Input{}, ledger.Claim{VM: "db", Host: host})
 		if last.Disks == 0 || last.Disks != libvirt.DiskSum(drives) || last.OwnDefinitionCounts != atHome {
 			t.Errorf("on %s: the disks are %d, and its own definition counts: %t", host, last.Disks, last.OwnDefinitionCounts)
+		}
+	}
+}
+
+func TestLastRunOfAnUnprotectedVMIsAStartOnAnotherHost(t *testing.T) {
+	began := time.Date(2027, 1, 9, 8, 0, 0, 0, time.UTC)
+	shared, local := diskid.Remote("rbd:vms/db"), diskid.Local("/var/db.img")
+	for name, tt := range map[string]struct {
+		start ledger.HandStart
+		disk  string
+		want  bool
+	}{
+		"started elsewhere": {ledger.HandStart{Host: "b", At: began}, shared, true},
+		"started here":      {ledger.HandStart{Host: "a", At: began}, shared, false},
+		"never started":     {ledger.HandStart{}, shared, false},
+		"a local disk":      {ledger.HandStart{Host: "b", At: began}, local, false},
+	} {
+		vm := &ledger.VM{ID: "db", Unprotected: true, Owner: "b", HandStart: tt.start}
+		s := &ledger.State{Recorded: map[haven.VMID]*ledger.VM{"db": vm}}
+		last := lastRun(s, recovery.Input{}, ledger.Claim{VM: "db", Host: "a", Writes: []haven.WritableDisk{{ID: tt.disk}}})
+		if (last != nil) != tt.want || (last != nil && !last.Began.Equal(began)) {
+			t.Errorf("%s: got %+v", name, last)
 		}
 	}
 }

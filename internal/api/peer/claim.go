@@ -37,7 +37,7 @@ type ClaimAnswer struct {
 	InUse bool `json:"in_use,omitempty"`
 	// Firmware is the encrypted state that the host must restore first.
 	Firmware []byte `json:"firmware,omitempty"`
-	// LastRun is nil for an unprotected VM, and from the former version.
+	// LastRun is nil if the master knows nothing that could make the start outdated.
 	LastRun *LastRun `json:"last,omitempty"`
 }
 
@@ -48,6 +48,8 @@ type LastRun struct {
 	Host haven.HostID `json:"host"`
 	// MemoryOutdated is set if any memory image that the claimant has saved predates the VM's last run.
 	MemoryOutdated bool `json:"memory_outdated,omitempty"`
+	// Began is set only for an unprotected VM. Memory that was saved before this time is outdated.
+	Began time.Time `json:"began,omitzero"`
 	// Disks is the checksum of the newest known list of the VM's disks, or 0. Definition is the definition in
 	// the ledger, which may still list older disks.
 	Disks      haven.DiskSum     `json:"disks,omitempty"`

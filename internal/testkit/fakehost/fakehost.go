@@ -68,11 +68,12 @@ func (h Host) Hypervisor(d *agent.Deps) *agent.Hypervisor {
 			Uptime: d.Boottime, Log: d.Log,
 		},
 		Guard: &startguard.Host{
-			HasSavedMemory: h.Machine.HasSavedMemory,
-			Save:           func(hook.GuardState) error { return nil },
-			Test:           func(context.Context, bool) error { return nil },
-			Drain:          func(func(hook.Record) error) error { return nil },
-			PlaceFirmware:  func(ctx context.Context, _ []byte, s firmware.State) error { return state.Restore(ctx, s, false) },
+			HasSavedMemory:  h.Machine.HasSavedMemory,
+			ManagedSaveTime: h.Machine.ManagedSaveTime,
+			Save:            func(hook.GuardState) error { return nil },
+			Test:            func(context.Context, bool) error { return nil },
+			Drain:           func(func(hook.Record) error) error { return nil },
+			PlaceFirmware:   func(ctx context.Context, _ []byte, s firmware.State) error { return state.Restore(ctx, s, false) },
 		},
 		Reset: func() error { return errors.New("this simulated machine cannot reset itself") },
 	}

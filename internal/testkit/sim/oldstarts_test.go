@@ -28,6 +28,11 @@ func (s diskSite) defineOnMaster() *sim.Host {
 	return s.Master()
 }
 
+func (s diskSite) unprotectVM() {
+	s.wantStart(s.Operate(client.PathVM(string(s.vm))+"/unprotect", client.Act{}), startAllowed)
+	s.Sleep(20 * time.Second)
+}
+
 func (s diskSite) shutDownVM() {
 	for _, id := range s.World.RunsOn(s.vm) {
 		s.Host(id).Machine.UserStop(s.vm, false)
@@ -79,6 +84,24 @@ func TestStartsFromOldStateAreRefused(t *testing.T) {
 			s.Sleep(time.Minute)
 			s.wantStart(s.StartDefined(s.home, n), "--force-boot")
 			s.wantStart(s.GuardedStart(s.home, n), startAllowed)
+		},
+		"definition of an unprotected VM": func(s diskSite, n int) {
+			s.unprotectVM()
+			other := s.defineOnMaster()
+			s.ChangeDisk(n, world.Snapshot)
+			s.Sleep(10 * time.Second)
+			s.shutDownVM()
+			s.wantStart(s.StartDefined(other, n), "is the backing file of a snapshot")
+			s.wantStart(s.GuardedStart(other, n), startAllowed)
+		},
+		"saved memory of an unprotected VM": func(s diskSite, n int) {
+			s.unprotectVM()
+			s.home.Machine.UserSave(s.vm)
+			s.Sleep(3 * time.Second)
+			s.wantStart(s.GuardedStart(s.Master(), n), startAllowed)
+			s.shutDownVM()
+			s.wantStart(s.StartDefined(s.home, n), "--force-boot")
+			s.wantStart(s.StartDefined(s.Master(), n), startAllowed)
 		},
 		"template of a clone that is shut off": func(s diskSite, n int) {
 			base := s.home.Machine.BackingFiles(s.vm)[0]

@@ -218,6 +218,7 @@ func (h *Hypervisor) start(v *vm, takes time.Duration, earlierStarts int, mayRes
 		v.info.Autostart = old.info.Autostart
 		if mayResume && old.info.ManagedSave && old.info.Reason == "saved" {
 			v.info.ManagedSave, v.savedInRun = true, old.savedInRun
+			v.savedAt = old.savedAt
 		}
 	}
 	h.m.define(v)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 )
@@ -77,6 +78,7 @@ func (m *Machine) use(id haven.VMID, state haven.VMState, do func(*vm)) bool {
 func (m *Machine) UserSave(id haven.VMID) bool {
 	return m.use(id, haven.VMRunning, func(v *vm) {
 		v.info.ManagedSave, v.savedInRun = true, m.w.starts[id]
+		v.savedAt = time.Now()
 		m.end(v, "saved")
 	})
 }

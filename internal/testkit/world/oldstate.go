@@ -3,6 +3,7 @@ package world
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 )
@@ -40,15 +41,18 @@ func (m *Machine) Resumed(id haven.VMID) bool {
 }
 
 // HasSavedMemory reports whether a VM has a managed-save image on the machine.
-func (m *Machine) HasSavedMemory(name string) bool {
+func (m *Machine) HasSavedMemory(name string) bool { return !m.ManagedSaveTime(name).IsZero() }
+
+// ManagedSaveTime returns when that image was saved, or the zero time if there is none.
+func (m *Machine) ManagedSaveTime(name string) time.Time {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	for _, v := range m.vms {
 		if v.info.Name == name && v.info.ManagedSave {
-			return true
+			return v.savedAt
 		}
 	}
-	return false
+	return time.Time{}
 }
 
 // KeepDefinition makes attempts to set a VM's definition aside fail, or succeed again.

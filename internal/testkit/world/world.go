@@ -161,6 +161,7 @@ type vm struct {
 	stranded  bool   // left paused by a migration that has ended
 	// savedInRun is how often the VM had been started when its memory was saved.
 	savedInRun int
+	savedAt    time.Time
 	// resumed is set if its latest run began from saved memory.
 	resumed bool
 

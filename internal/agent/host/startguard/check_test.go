@@ -182,6 +182,25 @@ func TestOldMemoryIsDestructiveWithAnOldDefinition(t *testing.T) {
 	}
 }
 
+type currentDefinition struct{ orders }
+
+func (currentDefinition) CheckHandStart(context.Context, []byte, peer.LastRun, string) error {
+	return nil
+}
+
+func TestMemoryFromBeforeTheLastStartIsRefused(t *testing.T) {
+	began := time.Date(2027, 1, 9, 8, 0, 0, 0, time.UTC)
+	for savedAt, want := range map[time.Time]string{began.Add(-time.Minute): "--force-boot", began.Add(time.Minute): "<nil>", {}: "<nil>"} {
+		g := newGuard(config.GuardEnforce)
+		g.d.Orders = currentDefinition{}
+		g.d.Hook.ManagedSaveTime = func(string) time.Time { return savedAt }
+		err := g.checkNotOutdated(t.Context(), hook.StartRequest{VM: "other"}, &peer.LastRun{Began: began})
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("saved at %s: got %v, want %s", savedAt, err, want)
+		}
+	}
+}
+
 // P1: the agent runs, and reaches no master.
 func TestDiskOfAProtectedVMNeedsAMaster(t *testing.T) {
 	for path, want := range map[string]string{"/srv/db.img": "belongs to the protected VM db", "/srv/other.img": "<nil>"} {

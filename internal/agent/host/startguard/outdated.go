@@ -2,6 +2,7 @@ package startguard
 
 import (
 	"context"
+	"time"
 
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/daemon/hook"
@@ -31,7 +32,7 @@ func (g *Guard) checkNotOutdated(ctx context.Context, s hook.StartRequest, last 
 		return nil
 	}
 	start := "virsh start " + plain.ShellQuote(s.Name)
-	oldMemory := last.MemoryOutdated && g.d.Hook.HasSavedMemory(s.Name)
+	oldMemory := (last.MemoryOutdated && g.d.Hook.HasSavedMemory(s.Name)) || g.savedBefore(s.Name, last.Began)
 	if oldMemory {
 		start += " --force-boot" // libvirt then deletes the image before it calls the hook.
 	}
@@ -45,4 +46,13 @@ func (g *Guard) checkNotOutdated(ctx context.Context, s hook.StartRequest, last 
 		return hook.DataLossError("it has been started on another host since its memory was saved here, and resuming that would damage its disks. To discard the saved memory and boot it, run: " + start)
 	}
 	return nil
+}
+
+// savedBefore reports whether a VM has a managed-save image here that is older than a time, which may be zero.
+func (g *Guard) savedBefore(name string, t time.Time) bool {
+	if t.IsZero() {
+		return false
+	}
+	savedAt := g.d.Hook.ManagedSaveTime(name)
+	return !savedAt.IsZero() && savedAt.Before(t)
 }

@@ -30,7 +30,7 @@ type Host struct {
 	Test func(ctx context.Context, fresh bool) error
 	// HasSavedMemory reports whether a VM has a managed-save image here, without asking libvirt.
 	HasSavedMemory func(name string) bool
-	// ManagedSaveTime returns the modification time of that image, or the zero time. It is needed only for a restore.
+	// ManagedSaveTime returns the modification time of that image, or the zero time.
 	ManagedSaveTime func(name string) time.Time
 	// Listener is nil if the socket for the hook could not be opened.
 	Listener net.Listener
