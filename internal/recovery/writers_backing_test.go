@@ -98,22 +98,22 @@ func TestBackingFilesOutlastAnEditOfAStoppedClone(t *testing.T) {
 }
 
 func TestUnprotectedVMDoesNotStartBelowItsSnapshot(t *testing.T) {
-	base := haven.WritableDisk{Name: "/srv/db.img", ID: "f1:nfs4:8::i:j"}
-	snapshot := haven.WritableDisk{Name: "/srv/db.snap1", ID: "f1:nfs4:9::k:l"}
+	base := haven.WritableDisk{Name: "/srv/test.img", ID: "f1:nfs4:8::i:j"}
+	snapshot := haven.WritableDisk{Name: "/srv/test.snap1", ID: "f1:nfs4:9::k:l"}
 	other := haven.WritableDisk{Name: "/srv/new.img", ID: "f1:nfs4:10::m:n"}
 	for name, tt := range map[string]struct {
 		host haven.HostID
 		disk haven.WritableDisk
 		want string
 	}{
-		"an old definition":    {"c", base, "on b, its disk /srv/db.img is the backing file of a snapshot"},
+		"an old definition":    {"c", base, "on b, its disk /srv/test.img is the backing file of a snapshot"},
 		"the current one":      {"c", snapshot, "<nil>"},
 		"another disk":         {"c", other, "<nil>"},
 		"a revert on its host": {"b", base, "<nil>"},
 	} {
 		w := newWriterWorld(t, diskOnNFS)
-		claim := w.claimOf("db", tt.host, tt.disk)
-		vm := &ledger.VM{ID: claim.VM, Name: "db", Owner: "b", Unprotected: true, Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped}
+		claim := w.claimOf("test", tt.host, tt.disk)
+		vm := &ledger.VM{ID: claim.VM, Name: "test", Owner: "b", Unprotected: true, Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped}
 		vm.Facts.Needs = haven.VMNeeds{Writes: []haven.WritableDisk{snapshot}, Backing: []haven.WritableDisk{base}}
 		w.state.Recorded = map[haven.VMID]*ledger.VM{vm.ID: vm}
 		if err := CheckClaim(w.state, w.input(), w.cfg, claim, false); !strings.Contains(fmt.Sprint(err), tt.want) {
