@@ -36,8 +36,6 @@ type WaveVM struct {
 	Running time.Time
 	Agent   time.Time
 	Ports   map[int]time.Time
-	// NeverMeets lists conditions that the VM is known not to meet. Only [StartTimes] reads it.
-	NeverMeets []haven.Readiness
 }
 
 // WaveWait is one VM that another waits for.

@@ -17,9 +17,9 @@ func (a *app) drill() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "drill --fail HOST", Short: "Simulate the failure of a host without touching it", Args: cobra.NoArgs,
 		Long: `Simulate the failure of a host. The drill sends real, read-only queries to the
-other hosts, the stores and the fence devices, and times them. It then runs
-detection and recovery on a copy of the ledger, once for a power loss and once
-for a hang. If the host is the master, this includes the election of a new one.
+other hosts, the stores and the fence devices, and times them. It then shows
+the plan for the failure step by step, once for a power loss and once for a
+hang. If the host is the master, this includes the election of a new one.
 
 Nothing is powered off or started. The audit log records the drill and its
 result.`,
@@ -116,6 +116,8 @@ func (a *app) showDrillVM(vm client.DrillVM) {
 		a.printHanging(fmt.Sprintf("  %7.1fs  ", vm.Runs.Duration().Seconds()), fmt.Sprintf("%s runs on %s", vm.Name, vm.To))
 	case vm.RecoveredBy != "":
 		a.printHanging(untimed, fmt.Sprintf("%s is recovered by %s", vm.Name, vm.RecoveredBy.Title()))
+	case vm.Uncertain:
+		a.printHanging(untimed, fmt.Sprintf("%s may stay down: %s", vm.Name, vm.Text))
 	default:
 		a.printHanging(untimed, strings.TrimSpace(fmt.Sprintf("%s stays down. %s", vm.Name, vm.Text)))
 	}

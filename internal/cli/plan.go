@@ -75,7 +75,11 @@ func (a *app) showPlan(p client.FailurePlan) {
 			cells = append(cells, string(vm.VM))
 		}
 		notes := append([]string{vm.Why}, vm.Notes...)
-		if vm.HeldWhy != "" && p.Problem == nil {
+		switch {
+		case vm.HeldWhy == "" || p.Problem != nil:
+		case vm.Recovers == haven.Unknown:
+			notes = append(notes, "Not certain: "+vm.HeldWhy)
+		default:
 			notes = append(notes, "Would wait: "+vm.HeldWhy)
 		}
 		t.row(cells, notes...)
@@ -91,10 +95,7 @@ func planSentence(p client.FailurePlan) string {
 	if p.NoMajority != "" {
 		return fmt.Sprintf("If %s failed now, NO VM would restart: %s. The plan below assumes a quorum.", hosts, p.NoMajority)
 	}
-	condition := summary.IfClause(haven.HostID(hosts), p.Cause)
-	if len(p.Hosts) > 1 {
-		condition = strings.Replace(condition, "its BMC", "their BMCs", 1)
-	}
+	condition := summary.IfAllFail(p.Hosts, p.Cause)
 	if p.Problem != nil {
 		return fmt.Sprintf("%s, NO VM would restart: %s. The plan below assumes that this is fixed.", condition, p.Problem.Text())
 	}

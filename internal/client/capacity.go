@@ -93,7 +93,8 @@ type PlannedVM struct {
 	LockWait Millis `json:"lock_wait_ms,omitempty"`
 	// Recovers says whether it would run again without an operator.
 	Recovers haven.Tri `json:"recovers"`
-	// HeldBy is the hold that would keep it from being started at all, and HeldWhy the cause.
+	// HeldBy is the hold that would keep it from being started at all, and HeldWhy the cause. If Recovers is unknown,
+	// HeldWhy says why.
 	HeldBy  string `json:"held_by,omitempty"`
 	HeldWhy string `json:"held_why,omitempty"`
 }
@@ -104,6 +105,9 @@ type FailurePlan struct {
 	VMs   []PlannedVM    `json:"vms"`
 	// Cause is how the hosts fail: hung, power-lost or mains-lost.
 	Cause string `json:"cause,omitempty"`
+	// Outcome is as in the what-if for the same failure. Summary says it in a sentence that names the cause.
+	Outcome Outcome `json:"outcome,omitempty"`
+	Summary string  `json:"summary,omitempty"`
 	// Hold is set if a hold would keep every VM down, and Problem then has its cause and fix.
 	Hold    string            `json:"hold,omitempty"`
 	Problem *ReadinessProblem `json:"problem,omitempty"`

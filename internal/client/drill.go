@@ -19,7 +19,7 @@ type Drill struct {
 
 // DrillProbe is the current result of one query that a real failover would make.
 type DrillProbe struct {
-	What   string `json:"what"`         // master, neighbour, store, power, inventory, disks or platform
+	What   string `json:"what"`         // master, neighbour, store, power, inventory or platform
 	Of     string `json:"of,omitempty"` // the target of the probe
 	OK     bool   `json:"ok"`           // whether it would work in a failover
 	Answer string `json:"answer"`
@@ -31,6 +31,8 @@ type DrillWalk struct {
 	Cause string      `json:"cause"`
 	Steps []DrillStep `json:"steps"`
 	VMs   []DrillVM   `json:"vms"`
+	// Outcome is as in the what-if for the same failure.
+	Outcome Outcome `json:"outcome,omitempty"`
 	// Held lists the holds that would pause the recovery, if any.
 	Held []string `json:"held,omitempty"`
 	// Total is the time until the last placed VM runs again. Slowest names the longest step.
@@ -61,7 +63,10 @@ type DrillVM struct {
 	To   haven.HostID `json:"to,omitempty"` // empty if the VM would wait; see Hold
 	Runs Millis       `json:"runs_ms,omitempty"`
 	Hold string       `json:"hold,omitempty"`
-	Text string       `json:"text,omitempty"` // Hold in plain words
+	Text string       `json:"text,omitempty"` // Hold in plain words, or why the outcome is uncertain
+	// Unprotected is set if the VM is not meant to restart, and Uncertain if it is not known whether it would.
+	Unprotected bool `json:"unprotected,omitempty"`
+	Uncertain   bool `json:"uncertain,omitempty"`
 	// RecoveredBy is the cloud manager that would recover it, on a host of its own choice.
 	RecoveredBy haven.Manager `json:"recovered_by,omitempty"`
 	// Why and Notes are as in the plan for the same failure.

@@ -25,6 +25,8 @@ const (
 	OutcomePartial  Outcome = "partial"
 	OutcomeBlocked  Outcome = "blocked"
 	OutcomeNothing  Outcome = "nothing-to-do"
+	// OutcomeUnknown means that no VM is sure to stay down, and not all are sure to restart.
+	OutcomeUnknown Outcome = "unknown"
 )
 
 // WhatIfCase is one way in which the host fails.
@@ -53,9 +55,11 @@ type WhatIfVM struct {
 	Runs        Millis        `json:"runs_ms,omitempty"`
 	RecoveredBy haven.Manager `json:"recovered_by,omitempty"`
 	// Unprotected is set if neither Haven nor a cloud manager would restart the VM.
-	Unprotected bool   `json:"unprotected,omitempty"`
-	Hold        string `json:"hold,omitempty"` // the reason only
-	// Why is the reason why the VM would not restart.
+	Unprotected bool `json:"unprotected,omitempty"`
+	// Uncertain is set if it is not known whether the VM would restart.
+	Uncertain bool   `json:"uncertain,omitempty"`
+	Hold      string `json:"hold,omitempty"` // the reason only
+	// Why is the reason why the VM would not restart, or might not.
 	Why   string   `json:"why,omitempty"`
 	Notes []string `json:"notes,omitempty"`
 }

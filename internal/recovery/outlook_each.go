@@ -24,6 +24,27 @@ func (o PlanningInput) Unplaced() map[haven.HostID][]vmrestart.Placement {
 	return all
 }
 
+// Contested returns the hosts whose VMs would compete for room if the host failed. For those, Unplaced is only an
+// estimate, because a restart places a few VMs at a time and follows the start order. A Forecaster does that too.
+func (o PlanningInput) Contested() (hosts []haven.HostID) {
+	on := map[haven.HostID][]vmrestart.PlanVM{}
+	for i := range o.VMs {
+		if vm := &o.VMs[i]; meantToFailOver(vm) {
+			on[vm.Last] = append(on[vm.Last], *vm)
+		}
+	}
+	for i, h := range o.Hosts {
+		if len(on[h.ID]) > 1 && vmrestart.OrderMatters(on[h.ID], slices.Concat(o.Hosts[:i], o.Hosts[i+1:]), o.Limits) {
+			hosts = append(hosts, h.ID)
+		}
+	}
+	return hosts
+}
+
+func meantToFailOver(vm *vmrestart.PlanVM) bool {
+	return !Pinned(*vm) && vm.Priority != haven.PriorityOff
+}
+
 // planningIndex lets one host's failure be planned without looking at the whole cluster.
 type planningIndex struct {
 	PlanningInput
@@ -49,7 +70,7 @@ func indexPlanningInput(o PlanningInput) planningIndex {
 	x.roomy = x.roomy[:min(len(x.roomy), likelyTargets)]
 	for i := range o.VMs {
 		vm := &o.VMs[i]
-		if !Pinned(*vm) && vm.Priority != haven.PriorityOff {
+		if meantToFailOver(vm) {
 			x.on[vm.Last] = append(x.on[vm.Last], vm)
 		}
 		for _, g := range vm.Groups {

@@ -44,8 +44,7 @@ const (
 	FaultJoining               // the quorum needs a voter that has just returned, and is catching up
 	FaultUnreliable            // a survivor's connection leaves the outcome open
 	FaultLoneReader            // the survivors' store lacks a heartbeat that they need: a second one, or the host's
-	FaultWitnessMustLead       // the last hypervisor has no store, so only a witness as master would trust its view
-	FaultProofMayBeLate        // a lone reader confirms a power loss only until the host's last heartbeat is stale
+	FaultProofMayBeLate        // the survivors lack stores, so they confirm a power loss only if they are quick
 	FaultRouter                // the survivors would lose a next hop, which is a VM on the failed host
 	FaultServer                // the survivors would lose storage that the failed host serves
 	FaultLeaseStore            // no survivor reads a store that extends the host's storage lease
@@ -80,11 +79,12 @@ func (all Obstacles) First() Obstacle {
 // off, the watchdog, the storage lease, or a storage cut.
 type Route struct {
 	Proof haven.ProofKind
-	// After is the time from the failure to the proof.
-	After     time.Duration
-	Obstacles Obstacles
+	// Suspected, Detected and After are the times from the failure to the suspicion, to the verdict "failed" and to
+	// the proof. Detected is 0 if the proof needs no such verdict.
+	Suspected, Detected, After time.Duration
+	Obstacles                  Obstacles
 	// LeavesLocks means that the VMs would have to wait for the host's storage locks to expire. Haven releases locks
-	// only for a host that is confirmed off, and only while the master passes its self-check.
+	// only for a host that is confirmed off.
 	LeavesLocks bool
 }
 
@@ -124,12 +124,14 @@ func bestRoute(first Route, others ...Route) Route {
 }
 
 // Prediction says whether and when a proof would allow the VMs of a failed host to restart.
-// PlanningInput says where they would go.
+// A Forecaster says where they would go.
 type Prediction struct {
 	// Off is the best route that proves the whole host off. A cloud manager's guests need it.
 	Off Route
 	// First is the route of the first proof, which may be a storage cut.
 	First Route
+	// ElectionAdds is how much sooner that proof would come if the master survived.
+	ElectionAdds time.Duration
 	// StartObstacles is what would keep all VMs down in spite of a proof.
 	StartObstacles Obstacles
 	// Obstacles has everything that would keep any of the host's VMs down. For a host without VMs, it applies to a VM
@@ -157,16 +159,13 @@ func (p *Prediction) RouteOf(vm haven.VMID) Route {
 	return r
 }
 
-// DelayOf returns what would keep a VM from restarting after the first proof.
-func (p *Prediction) DelayOf(vm haven.VMID) Delay {
-	d := Delay{Held: p.StartObstacles.Clear() == haven.No || p.awaited[vm].Clear() == haven.No}
-	switch r := p.proofOf(vm); {
-	case r.Obstacles.Clear() == haven.No:
-		d.Stage = NeverFreed
-	case r.Proof != p.First.Proof:
-		d.Stage = FreedByLaterProof
+// ReleaseOf returns what would keep a VM from restarting right after a proof at this time. It knows nothing of locks.
+func (p *Prediction) ReleaseOf(vm haven.VMID, proved time.Duration) Release {
+	r := p.proofOf(vm)
+	if r.Obstacles.Clear() == haven.No {
+		return Release{Never: true}
 	}
-	return d
+	return Release{After: max(0, r.After-proved), Held: p.StartObstacles.Clear() == haven.No || p.awaited[vm].Clear() == haven.No}
 }
 
 // proofOf returns the route that would free a VM, without the obstacles to its start.
@@ -214,7 +213,7 @@ func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
 	s = withoutDrain(s)
 	m := New(cfg)
 	m.in, m.now = in, in.Now
-	p := &Predictor{s: s, m: m, f: f, vms: map[haven.HostID][]*ledger.VM{}, fenceTook: FenceTook(s), restored: restoreHold(s)}
+	p := &Predictor{s: s, m: m, f: f, vms: map[haven.HostID][]*ledger.VM{}, fenceTook: fenceTook(s), restored: restoreHold(s)}
 	for _, vm := range s.VMs {
 		if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
 			p.vms[vm.Owner] = append(p.vms[vm.Owner], vm)
@@ -260,11 +259,21 @@ func (p *Predictor) InService(host haven.HostID) bool {
 
 // Predict predicts the failure of a host. failed lists all hosts that fail together, that one included.
 func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostID) Prediction {
+	if !slices.Contains(failed, p.m.in.Self) {
+		return p.predict(host, cause, failed, 0)
+	}
+	out := p.predict(host, cause, failed, p.f.Election)
+	out.ElectionAdds = max(0, out.First.After-p.predict(host, cause, failed, 0).First.After)
+	return out
+}
+
+// predict is Predict for a failure after which the cluster has no master for the time election.
+func (p *Predictor) predict(host haven.HostID, cause Cause, failed []haven.HostID, election time.Duration) Prediction {
 	h := p.s.Hosts[host]
 	if h == nil || (h.Maintenance != nil && !p.hasVMs(h)) {
 		return Prediction{} // It is empty, and gets no VMs.
 	}
-	f := failure{Predictor: p, h: h, facts: p.f.Hosts[host], cause: cause, failed: failed}
+	f := failure{Predictor: p, h: h, facts: p.f.Hosts[host], cause: cause, failed: failed, election: election}
 	f.detect()
 	fence, spare := f.byFence()
 	lease := f.byLease()
@@ -299,6 +308,7 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 		f.askAboutEachVM(&out)
 	}
 	f.addLostDisks(&out)
+	out.First.Suspected = p.f.Detector.SuspectAfter
 	return out
 }
 

@@ -8,9 +8,8 @@ import (
 )
 
 // Some faults make the outcome of a failure uncertain: a flapping connection, and a host that only the failing
-// master cannot reach. A prediction that depends on such a fault is unknown, and names the fault.
-
-const storeDropsOut = "its connection to a heartbeat store keeps dropping out"
+// master cannot reach. A prediction counts such a host as absent. If it then finds too few hosts, its answer is unknown,
+// and names the fault. It does not try to tell whether the host would be back in time.
 
 // unreliableHosts returns the hosts with such a fault, sorted.
 func (f *Facts) unreliableHosts() []haven.HostID {
@@ -20,25 +19,25 @@ func (f *Facts) unreliableHosts() []haven.HostID {
 	})
 }
 
-// unreliableHostObstacle looks for a surviving host whose unreliable connection makes it uncertain whether a hold with this reason
-// would last. If there is one, it returns a pending obstacle that names the host and its fault.
+// unreliableHostObstacle looks for a surviving host with an unreliable connection, which could end a hold with this
+// reason. If there is one, it returns a pending obstacle that names the host and its fault.
 func (f *failure) unreliableHostObstacle(hold string) (Obstacle, bool) {
-	needsReport := slices.Contains([]string{haven.HoldStorageOutage, haven.HoldNoHost}, hold)
-	countsHosts := hold == haven.HoldObserver || hold == haven.HoldMassFailure
 	for _, id := range f.unreliable {
 		o := Obstacle{Host: id, Hold: haven.Hold{Reason: hold}, Fault: FaultUnreliable, Pending: true}
 		h, rejoins := f.f.Hosts[id], f.f.rejoins(id, f.m.in.Self, f.failed)
-		needsStoreVote := hold == haven.HoldNoQuorum && f.f.isPair() && h.Votes
+		needsStore := hold == haven.HoldStorageOutage || (hold == haven.HoldNoQuorum && f.f.isPair())
 		switch {
 		case !f.survives(id):
 			continue
-		case h.StoreFlaps && (hold == haven.HoldStorageOutage || needsStoreVote):
-			o.Hold.Detail = storeDropsOut
-		case h.Flaps && f.couldEnd(hold, h):
+		case hold == haven.HoldNoQuorum && !slices.Contains(f.f.Voters, id):
+			continue
+		case h.StoreFlaps && needsStore:
+			o.Hold.Detail = "its connection to a heartbeat store keeps dropping out"
+		case h.Flaps:
 			o.Hold.Detail = "its heartbeats keep dropping out"
-		case rejoins && f.f.VotingStore != "" && (needsReport || countsHosts):
+		case rejoins && f.f.VotingStore != "":
 			o.Hold.Detail = "it writes heartbeats, but does not report to the master"
-		case rejoins && needsReport:
+		case rejoins:
 			o.Hold.Detail = "other hosts reach it, but the master does not"
 		default:
 			continue
@@ -59,56 +58,31 @@ func (f *failure) unaskedVoter() haven.HostID {
 	return ""
 }
 
-// couldEnd reports whether a hold could end in a moment in which all flapping hosts are healthy. h is one of them.
-func (f *failure) couldEnd(hold string, h HostFacts) bool {
-	switch hold {
-	case haven.HoldNoQuorum:
-		lost := func(id haven.HostID) bool {
-			v := f.f.Hosts[id]
-			switch {
-			case !f.survives(id):
-				return true
-			case v.Flaps: // It votes in its healthy moments.
-				return false
-			default:
-				return !v.Votes || v.Behind
-			}
-		}
-		votes := len(slices.DeleteFunc(slices.Clone(f.f.Voters), lost))
-		if f.f.VotingStore != "" && h.StoreVoteError == "" {
-			votes++
-		}
-		return 2*votes > len(f.f.Voters) &&
-			slices.ContainsFunc(f.flapping(), func(id haven.HostID) bool { return slices.Contains(f.f.Voters, id) })
-	case haven.HoldObserver:
-		return 2*(f.survivorCounts().reached+len(f.flapping())) >= f.f.Living
-	case haven.HoldMassFailure:
-		troubled := slices.DeleteFunc(slices.Concat(f.failed, f.flapping()), func(id haven.HostID) bool { return !f.f.Hosts[id].Troubled })
-		return f.f.FailuresLeft+len(troubled) >= len(f.failed)
-	case haven.HoldStorageOutage:
-		// A power loss can be confirmed while the failed host's last reading of the store still counts.
-		return !h.readsNoStore() || len(f.flapping()) > 1 || f.cause == PowerLost
-	}
-	return hold == haven.HoldNoHost || hold == haven.HoldMaybeElsewhere
-}
-
-// markUncertain replaces, in place, each obstacle that depends on an unreliable connection with a pending one.
+// markUncertain replaces, in place, each obstacle that an unreliable connection could end with a pending one.
 func (f *failure) markUncertain(all Obstacles) Obstacles {
 	for i, o := range all {
-		hold := o.Hold.Reason
-		switch {
-		case o.Fault == FaultWatchdogStore, o.Fault == FaultLeaseStore: // It ends when a store works, as a storage outage does.
-			hold = haven.HoldStorageOutage
-		case o.Fault != FaultUsual && o.Fault != FaultLoneReader: // No connection ends the other faults.
-			continue
-		case hold == haven.HoldMaybeElsewhere && !f.f.Hosts[o.Host].Flaps: // Only the awaited host itself can answer.
-			continue
-		}
-		if d, found := f.unreliableHostObstacle(hold); found {
-			all[i] = d
+		if hold := f.holdForLackOfHosts(o); hold != "" {
+			if doubt, found := f.unreliableHostObstacle(hold); found {
+				all[i] = doubt
+			}
 		}
 	}
 	return all
+}
+
+// holdForLackOfHosts returns the hold that an obstacle stands for, if more working connections could end it, or "".
+func (f *failure) holdForLackOfHosts(o Obstacle) string {
+	switch reason := o.Hold.Reason; {
+	case o.Fault == FaultWatchdogStore, o.Fault == FaultLeaseStore: // It ends when a store works, as a storage outage does.
+		return haven.HoldStorageOutage
+	case o.Fault != FaultUsual && o.Fault != FaultLoneReader:
+		return ""
+	case reason == haven.HoldMaybeElsewhere && f.f.Hosts[o.Host].Flaps: // Only the awaited host itself can answer.
+		return reason
+	case reason == haven.HoldNoQuorum, reason == haven.HoldObserver, reason == haven.HoldMassFailure, reason == haven.HoldStorageOutage:
+		return reason
+	}
+	return ""
 }
 
 // flapping returns the survivors whose heartbeats keep dropping out.

@@ -117,13 +117,13 @@ type Device struct {
 const (
 	guessedStart = 5 * time.Second // for a VM to start
 	guessedOff   = 4 * time.Second // for a BMC to power a host off
-	// DeadBMCTimeout is how long two readings of a dead BMC take to time out.
-	DeadBMCTimeout = 20 * time.Second
+	// deadBMCTimeout is how long two readings of a dead BMC take to time out.
+	deadBMCTimeout = 20 * time.Second
 )
 
-// StartTook returns the median duration of the latest start of each VM, and the number of those
+// startTook returns the median duration of the latest start of each VM, and the number of those
 // starts. Without any, the duration is a guess.
-func StartTook(s *ledger.State) (time.Duration, int) {
+func startTook(s *ledger.State) (time.Duration, int) {
 	var all []time.Duration
 	for _, vm := range s.VMs {
 		if o := vm.Order; o != nil && o.Status == haven.OrderStarted && o.ReportedAt.After(o.CommittedAt) {
@@ -133,8 +133,8 @@ func StartTook(s *ledger.State) (time.Duration, int) {
 	return median(all, guessedStart), len(all)
 }
 
-// FenceTook returns the median duration of the power-offs in the ledger, or a guess.
-func FenceTook(s *ledger.State) time.Duration {
+// fenceTook returns the median duration of the power-offs in the ledger, or a guess.
+func fenceTook(s *ledger.State) time.Duration {
 	var all []time.Duration
 	for _, in := range s.Incidents {
 		for _, f := range in.Attempts {

@@ -11,9 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/lockrelease"
 )
 
-// EndSessionsTakes estimates the time from the end of a storage lease's wait to its proof: one more read of the
+// endSessionsTakes estimates the time from the end of a storage lease's wait to its proof: one more read of the
 // stores, and the lock release.
-const EndSessionsTakes = time.Second
+const endSessionsTakes = time.Second
 
 // MissingLease describes a host that has no storage lease although fencing.lease is on.
 type MissingLease struct {
@@ -81,7 +81,7 @@ func (f *failure) byLease() []Route {
 	}
 	wait := fencing.LeaseWait(cmp.Or(f.h.Lease.Held.Term, f.f.LeaseTerm))
 	r := Route{
-		Proof: haven.ProofLease, After: max(f.confirmedAfter, f.election+wait) + EndSessionsTakes,
+		Proof: haven.ProofLease, Detected: f.confirmedAfter, After: max(f.confirmedAfter, f.election+wait) + endSessionsTakes,
 		Obstacles: f.commandObstacles(f.m.fencing.cutHold),
 	}
 	switch {

@@ -92,7 +92,7 @@ func (f *failure) byFence() (r Route, faults Obstacles) {
 		level := Route{After: max(f.fenceTook, commandTook(devices)), Obstacles: f.deviceObstacles(devices...)}
 		levels, faults = append(levels, level), append(faults, level.Obstacles...)
 		if slices.ContainsFunc(devices, func(d Device) bool { return f.unpowered(d) || d.Failure == fencing.FailureUnreachable }) {
-			silent = DeadBMCTimeout // The proof waits for the silent device to time out, because it might report "on".
+			silent = deadBMCTimeout // The proof waits for the silent device to time out, because it might report "on".
 		}
 	}
 	if len(levels) == 0 { // The host has no device, or only a poison pill (a request to reset itself), which gives no proof.
@@ -100,7 +100,8 @@ func (f *failure) byFence() (r Route, faults Obstacles) {
 	}
 	level := bestRoute(levels[0], levels...)
 	return Route{
-		Proof: haven.ProofPowerOff, After: max(f.confirmedAfter, f.f.Detector.SuspectAfter+f.m.cfg.DumpWait) + silent + level.After,
+		Proof: haven.ProofPowerOff, Detected: f.confirmedAfter,
+		After:     max(f.confirmedAfter, f.f.Detector.SuspectAfter+f.m.cfg.DumpWait) + silent + level.After,
 		Obstacles: slices.Concat(f.commandObstacles(f.m.fencing.fenceHold), level.Obstacles),
 	}, faults
 }
@@ -117,64 +118,19 @@ func (f *failure) byReading() (all []Route) {
 		took := level[0].Took
 		read := max(d.SuspectAfter, f.election) + took + max(f.f.Probe, time.Duration(d.OffReadings-1)*(d.OffGap+took))
 		after := max(read, time.Duration(d.OffHeartbeatAge*float64(d.HeartbeatInterval)))
-		obstacles := slices.Concat(f.beforeReportIsStale(after, f.unobserved), f.deviceObstacles(level...))
+		obstacles := slices.Concat(f.unobserved, f.deviceObstacles(level...))
 		if slices.ContainsFunc(level, func(dev Device) bool { return !dev.Identified }) {
 			obstacles = append(obstacles, f.noStore...) // Only a BMC with the host's GUID is believed without a store.
 		}
-		all = append(all, Route{
-			Proof: haven.ProofPowerOff, After: after, Obstacles: f.beforeHeartbeatIsStale(after, obstacles), LeavesLocks: f.leavesMasterAloneWithoutStore(),
-		})
+		for i, o := range obstacles {
+			// For a few seconds, the failed host's last report and heartbeat make up for the survivors' lack of stores.
+			if lacksStore := o.Hold.Reason == haven.HoldStorageOutage && (o.Fault == FaultUsual || o.Fault == FaultLoneReader); lacksStore && !o.Pending {
+				obstacles[i].Fault, obstacles[i].Pending = FaultProofMayBeLate, true
+			}
+		}
+		all = append(all, Route{Proof: haven.ProofPowerOff, After: after, Obstacles: obstacles})
 	}
 	return all
-}
-
-// leavesMasterAloneWithoutStore reports whether the master would survive as the only host that reports on the stores,
-// and cannot use any. It then fails its self-check within seconds, and releases no locks.
-func (f *failure) leavesMasterAloneWithoutStore() bool {
-	master := f.m.in.Self
-	return f.survives(master) && f.f.Hosts[master].readsNoStore() && f.survivorCounts().readers == 1
-}
-
-// beforeReportIsStale returns the obstacles that apply to a proof that is complete at the given time after the
-// failure. Until the failed host's last report is stale, it tells a master that is the last reader whether the stores
-// work, so that this master still passes its self-check.
-func (f *failure) beforeReportIsStale(after time.Duration, all Obstacles) Obstacles {
-	reportsOnStores := f.m.in.Hosts[f.h.ID].Connected && len(f.facts.Stores) > 0
-	needsOtherWriters := f.survivorCounts().writers > 2 // Even after a proof, the master could not evaluate those hosts.
-	if !reportsOnStores || !f.leavesMasterAloneWithoutStore() || needsOtherWriters {
-		return all
-	}
-	return f.liftedUntilStale(after, all, func(o Obstacle) bool { return o.Hold.Reason == haven.HoldStorageOutage && !o.Pending })
-}
-
-// beforeHeartbeatIsStale is the same for the failed host's last heartbeat, which still verifies the store for a lone reader.
-func (f *failure) beforeHeartbeatIsStale(after time.Duration, all Obstacles) Obstacles {
-	loneReader := func(o Obstacle) bool { return o.Fault == FaultLoneReader || o.Fault == FaultWitnessMustLead }
-	if !slices.ContainsFunc(all, loneReader) || !f.lastHeartbeatVerifiesStore() {
-		return all
-	}
-	return f.liftedUntilStale(after, all, loneReader)
-}
-
-// liftedUntilStale removes the obstacles that begin only when the failed host's last report or heartbeat is stale, if
-// the proof may come first. The master may have seen either up to one interval before or after the failure.
-func (f *failure) liftedUntilStale(after time.Duration, all Obstacles, lifted func(Obstacle) bool) Obstacles {
-	d := &f.f.Detector
-	certainlyStale := after > d.StaleAfter+d.HeartbeatInterval
-	if certainlyStale || !slices.ContainsFunc(all, lifted) {
-		return all
-	}
-	all = slices.DeleteFunc(slices.Clone(all), lifted)
-	open := Obstacle{Host: f.h.ID, Hold: haven.Hold{Reason: haven.HoldStorageOutage}, Pending: true}
-	switch {
-	case f.facts.StoreFlaps:
-		open.Fault, open.Hold.Detail = FaultUnreliable, storeDropsOut
-	case after > d.StaleAfter-d.HeartbeatInterval || f.election > 0: // A split vote can use up the time.
-		open.Fault = FaultProofMayBeLate
-	default:
-		return all
-	}
-	return append(all, open)
 }
 
 // byWatchdog returns the route through the host's watchdog, if that is armed.
@@ -182,7 +138,10 @@ func (f *failure) byWatchdog() []Route {
 	if !f.m.in.Hosts[f.h.ID].WatchdogArmed(f.h) {
 		return nil
 	}
-	r := Route{Proof: haven.ProofWatchdog, After: max(f.confirmedAfter, f.election+fencing.WatchdogWait(f.h.Watchdog.Bound)), Obstacles: slices.Clone(f.unconfirmed)}
+	r := Route{
+		Proof: haven.ProofWatchdog, Detected: f.confirmedAfter, Obstacles: slices.Clone(f.unconfirmed),
+		After: max(f.confirmedAfter, f.election+fencing.WatchdogWait(f.h.Watchdog.Bound)),
+	}
 	r.Obstacles = f.withUnreadStores(r.Obstacles, FaultWatchdogStore, func(store string) bool {
 		return len(f.h.Watchdog.Stores) >= len(f.facts.Stores) || f.facts.Stores[store] == haven.Yes
 	})
@@ -214,7 +173,10 @@ func (f *failure) byCut(p *Prediction) Route {
 	id, permitted := f.h.ID, f.commandObstacles(f.m.fencing.cutHold)
 	through := func(names []string, uncovered string) Route {
 		devices := slices.DeleteFunc(slices.Clone(f.facts.Storage), func(d Device) bool { return len(names) > 0 && !slices.Contains(names, d.Name) })
-		r := Route{Proof: haven.ProofStorageCut, After: f.confirmedAfter + commandTook(devices), Obstacles: slices.Concat(permitted, f.deviceObstacles(devices...))}
+		r := Route{
+			Proof: haven.ProofStorageCut, Detected: f.confirmedAfter, After: f.confirmedAfter + commandTook(devices),
+			Obstacles: slices.Concat(permitted, f.deviceObstacles(devices...)),
+		}
 		r.LeavesLocks = p.Off.Obstacles.Clear() == haven.No && !slices.ContainsFunc(devices, func(d Device) bool { return d.DropsLocks })
 		if uncovered != "" {
 			r.Obstacles = append(r.Obstacles, obstacle(id, haven.HoldNotCovered, uncovered))

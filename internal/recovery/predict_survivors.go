@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -80,14 +79,6 @@ func (f *failure) survivorCounts() survivors {
 	for _, id := range f.failed {
 		f.count(&c, id, -1)
 	}
-	if !f.survives(f.m.in.Self) {
-		for id := range f.f.Hosts {
-			if f.f.rejoins(id, f.m.in.Self, f.failed) {
-				c.reached++
-				c.connected++
-			}
-		}
-	}
 	return c
 }
 
@@ -126,8 +117,6 @@ func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
 	var left, behind []haven.HostID
 	for _, id := range f.Voters {
 		switch h := f.Hosts[id]; {
-		case f.rejoins(id, master, failed):
-			left = append(left, id)
 		case !h.Votes || slices.Contains(failed, id):
 		case h.Behind:
 			behind = append(behind, id)
@@ -204,14 +193,10 @@ func (f *failure) detect() {
 	id := f.h.ID
 	d := &f.f.Detector
 	left := f.survivorCounts()
-	if !f.survives(f.m.in.Self) {
-		f.election = f.f.Election
-	}
 	reached := min(left.reached, left.agents)
 	lacksNeighbour := left.connected < 2 && !f.f.isPair() // A probe needs a neighbour of the master.
 	lost := slices.Concat(f.failed, f.flapping())
 	if why := f.f.NoQuorum(f.m.in.Self, lost...); why != "" {
-		why = cmp.Or(f.f.NoQuorum(f.m.in.Self, f.failed...), why) // If even the flapping voters are too few, the message counts them.
 		f.unobserved = Obstacles{obstacle(id, haven.HoldNoQuorum, why)}
 		if joiners := f.f.awaitedJoiners(f.m.in.Self, lost); len(joiners) > 0 {
 			f.unobserved = joiners
@@ -250,13 +235,9 @@ func (f *failure) detectByStorage(left survivors) {
 			o.Fault = FaultLoneReader
 		}
 		f.noStore = f.markUncertain(Obstacles{o})
-		switch {
-		case left.readers >= 2 || f.m.inventories.isWitness(f.s):
+		if left.readers >= 2 || f.m.inventories.isWitness(f.s) {
 			f.unconfirmed = append(f.unconfirmed, o)
-		case left.readers == 1 && f.cause == PowerLost && f.witnessMayBeElected():
-			f.unconfirmed = append(f.unconfirmed, o)
-			f.unobserved = append(f.unobserved, Obstacle{Host: o.Host, Hold: o.Hold, Fault: FaultWitnessMustLead, Pending: true})
-		default: // If the only host that reads the stores sees no heartbeats, it assumes a fault of its own.
+		} else { // If the only host that reads the stores sees no heartbeats, it assumes a fault of its own.
 			f.unobserved = append(f.unobserved, o)
 		}
 	case silenceSuffices && !f.m.in.Hosts[f.h.ID].DisksActive(): // Its disks need not be watched.
@@ -269,28 +250,6 @@ func (f *failure) detectByStorage(left survivors) {
 	default:
 		f.confirmedAfter = max(f.confirmedAfter, max(d.SuspectAfter, f.election)+f.f.DiskIdle+time.Duration(d.Rounds)*d.Round)
 	}
-}
-
-// lastHeartbeatVerifiesStore reports whether a survivor reads a store on which it may see a failed host's heartbeat
-// advance until the failure.
-func (f *failure) lastHeartbeatVerifiesStore() bool {
-	left := f.survivorCounts()
-	if len(f.unobserved) > 0 && left.writers > 2 { // Even after a proof, the master would fail its self-check.
-		return false
-	}
-	if !f.facts.StoreFlaps { // A store that drops out does not count as working, but may have the heartbeat.
-		maps.DeleteFunc(left.working, func(store storeKey, _ int) bool { return f.survivors.working[store]+f.survivors.unheard < 2 })
-	}
-	left.unheard++ // The failed host adds a heartbeat, but no reader.
-	return left.storeWorks() == haven.Yes && f.storesLostWith(left) == ""
-}
-
-// witnessMayBeElected reports whether the failure would lead to an election that a witness can win.
-func (f *failure) witnessMayBeElected() bool {
-	return !f.survives(f.m.in.Self) && slices.ContainsFunc(f.f.Voters, func(id haven.HostID) bool {
-		h := f.s.Hosts[id]
-		return h != nil && h.Role == haven.RoleWitness && f.survives(id)
-	})
 }
 
 // DisksActive reports whether the host does not report, and the detector sees its VMs write or waits to see them stop.

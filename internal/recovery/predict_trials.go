@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -141,42 +140,4 @@ func (p *Predictor) FailingWaits(host haven.HostID) (own []FailingWait) {
 		}
 	}
 	return own
-}
-
-// waitsFailingAfter returns the waits that would time out if VMs were placed like this.
-func (p *Predictor) waitsFailingAfter(placed []vmrestart.Placement) []FailingWait {
-	if len(p.failingWaits) == 0 {
-		return nil
-	}
-	target := map[haven.VMID]haven.HostID{}
-	for _, at := range placed {
-		target[at.VM] = at.Host
-	}
-	return slices.DeleteFunc(slices.Clone(p.failingWaits), func(w FailingWait) bool {
-		return target[w.VM] == "" || !w.failsOn(target[w.On])
-	})
-}
-
-// AssumeReady changes the hosts' views for a simulation: each awaited guest meets its conditions as soon as it runs,
-// except the failing ones.
-func AssumeReady(s *ledger.State, hosts map[haven.HostID]HostView, failing []FailingWait) {
-	for host, conditions := range AwaitedConditions(s) {
-		view, known := hosts[host]
-		if !known {
-			continue
-		}
-		ready := map[haven.VMID]map[haven.Readiness]time.Time{}
-		for _, c := range conditions {
-			if ready[c.VM] == nil {
-				ready[c.VM] = map[haven.Readiness]time.Time{}
-				maps.Copy(ready[c.VM], view.Ready[c.VM])
-			}
-			fails := func(w FailingWait) bool { return w.On == c.VM && w.Ready == c.Ready && w.failsOn(host) }
-			if needsGuest(c.Ready) && !slices.ContainsFunc(failing, fails) {
-				ready[c.VM][c.Ready] = time.Unix(0, 0)
-			}
-		}
-		view.Ready = ready
-		hosts[host] = view
-	}
 }

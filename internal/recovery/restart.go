@@ -26,6 +26,8 @@ type restarter struct {
 	placement   *placer
 	migrations  *migrator
 	disks       *diskGuard
+	// plan is vmrestart.Plan, except in a forecast.
+	plan func([]vmrestart.PlanVM, []vmrestart.PlanHost, vmrestart.PlanLimits) []vmrestart.Placement
 
 	lastSent     map[haven.OrderID]time.Time
 	seenRunning  map[haven.VMID]runningSince
@@ -43,6 +45,7 @@ func newRestarter(
 		locations:   locations,
 		placement:   placement,
 		migrations:  migrations,
+		plan:        vmrestart.Plan,
 		lastSent:    map[haven.OrderID]time.Time{},
 		seenRunning: map[haven.VMID]runningSince{},
 	}
@@ -144,7 +147,7 @@ func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool,
 	}
 	left := rs.startsLeft(s) - len(rs.orderedInThisStep())
 	hosts := rs.withKeptPlaces(s, withManualMoves(s, Candidates(s, rs.in, rs.cfg), rs.out.Commands), byID)
-	for _, p := range vmrestart.Plan(vms, rs.placement.withDisks(s, vms, hosts), rs.cfg.Limits) {
+	for _, p := range rs.plan(vms, rs.placement.withDisks(s, vms, hosts), rs.cfg.Limits) {
 		q := byID[p.VM]
 		taken = taken || p.Host != ""
 		if p.Host == "" && p.Hold == "" {

@@ -22,7 +22,7 @@ var rawFields = []struct {
 	{
 		names: []string{"Observed"},
 		allowed: []string{
-			"recovery/knowledge", "recovery/input.go", "recovery/failover/drill/drill.go",
+			"recovery/knowledge", "recovery/input.go",
 			"agent/master/input.go", "agent/watch/detect/result.go",
 		},
 	},
@@ -31,7 +31,7 @@ var rawFields = []struct {
 		names: []string{"Moving", "Undated", "Still", "Lively"},
 		allowed: []string{
 			// These read the stores, and build the input of the detector, the watchdog countdown and the value.
-			"agent/watch/heartbeat", "agent/watch/detect", "recovery/failover/drill/silence.go",
+			"agent/watch/heartbeat", "agent/watch/detect",
 			// These ask about one store, for its vote, a response, a forecast or a display.
 			"agent/core/consensus", "agent/host/vms/response.go", "agent/master/predict/drill.go", "agent/master/predict/helpers.go",
 			"agent/operator/overview/stores.go", "agent/operator/views/hosts.go",
@@ -46,7 +46,7 @@ var rawFields = []struct {
 		allowed: []string{
 			"recovery/knowledge", "recovery/input.go", "agent/master/input.go",
 			// These edit a view: they simulate starts, mask stale copies, and add the replies to other queries.
-			"recovery/failover/drill/drill.go", "recovery/cut_stale.go", "agent/master/predict/dormant.go",
+			"recovery/forecast_rehearsal.go", "recovery/cut_stale.go", "agent/master/predict/dormant.go",
 			"recovery/claims_lookups.go",
 		},
 	},
@@ -60,7 +60,7 @@ var rawFields = []struct {
 			"agent/master/reports.go", "agent/master/recorded.go", "agent/master/confirm.go",
 			"agent/operator/membership/removal.go",
 			// These ask what a host had when it failed or fell silent.
-			"agent/watch/detect/disklist.go", "recovery/cut_coverage.go", "recovery/failover/drill/drill.go",
+			"agent/watch/detect/disklist.go", "recovery/cut_coverage.go",
 			"recovery/incident_takeover.go", "recovery/lease_coverage.go", "recovery/predict_routers.go",
 			"recovery/revise.go", "recovery/takeover/unlisted.go",
 			"recovery/guest_records.go",

@@ -246,7 +246,7 @@ func checkPowerLoss(b *reportBuilder, s *Collected) {
 		lacksProof := slices.Contains(outcome.Causes, client.CausePowerLoss) && len(uncovered) > 0 && f.Watchdog.Configured == ""
 		switch only := []haven.HostID{f.Host}; {
 		case outcome.Recovers == haven.Unknown:
-			b.note(Warn, only, "it is unknown whether VMs would restart after a power loss", "Only a master that has finished its checks can tell.", "Run: haven status")
+			b.note(Warn, only, "it is unknown whether VMs would restart after a power loss", "A check has not finished, or another fault leaves the outcome open.", "Run: haven status")
 		case outcome.Recovers == haven.Yes && len(uncovered) == 0:
 			b.ok(f.Host, "after a power loss, its VMs restart without an operator")
 		case outcome.Recovers == haven.Yes && f.Watchdog.Configured != "" && leaseWouldHelp(s, f):

@@ -32,8 +32,11 @@ func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
 		vms[i] = client.WhatIfVM{To: vm.To, Runs: vm.Runs, RecoveredBy: vm.RecoveredBy, Hold: cmp.Or(hold.Reason, first.Reason)}
 		switch {
 		case vm.To != "" || vm.RecoveredBy != "":
-		case hold.Reason == "excluded" || hold.Reason == "left": // a cloud manager's guest
-			vms[i].Unprotected, vm.Text = true, plain.Capital(hold.Detail)
+		case vm.Uncertain:
+			vms[i].Uncertain, vms[i].Why = true, vm.Text
+		case vm.Unprotected, hold.Reason == "excluded", hold.Reason == "left": // The last two are for a cloud manager's guest.
+			vms[i].Unprotected, vm.Unprotected = true, true
+			vm.Text = plain.Capital(hold.Detail)
 		case vm.Hold != "":
 			vm.Text = holdText(hold, names)
 		case first.Reason != "":
@@ -42,6 +45,7 @@ func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
 	}
 	tally := TallyVMs(vms, d.Locks)
 	tally.OnlyProtected = true // A drill lists the VMs of the ledger.
+	w.Outcome = tally.Outcome()
 	w.Title, w.Summary = Title(w.Cause), IfClause(d.Host, w.Cause)+", "+tally.Clause()+"."
 	if first.Reason != "" {
 		w.Fix = Fix(first.Reason, d.Host, "")

@@ -30,6 +30,15 @@ func IfClause(host haven.HostID, cause string) string {
 	}[cause], "If %s failed now"), host)
 }
 
+// IfAllFail is IfClause for hosts that fail together.
+func IfAllFail(hosts []haven.HostID, cause string) string {
+	clause := IfClause(haven.HostID(plain.Join(hosts)), cause)
+	if len(hosts) > 1 {
+		clause = strings.Replace(clause, "its BMC", "their BMCs", 1)
+	}
+	return clause
+}
+
 // Tally counts the predicted outcomes for the VMs of a host, if it failed.
 type Tally struct {
 	// Restart is how many Haven restarts, and LastRestartAfter when the last of them runs.
@@ -42,6 +51,9 @@ type Tally struct {
 	Stuck, Unprotected int
 	// Hold is the main reason why the stuck VMs would not restart.
 	Hold string
+	// Uncertain is how many may or may not restart, and Doubt the reason for the first of them.
+	Uncertain int
+	Doubt     string
 	// UnknownLocks means that a wait for disk locks of unknown length comes on top.
 	UnknownLocks bool
 	// OnlyProtected means that the host may run unprotected VMs that were not counted.
@@ -59,6 +71,8 @@ func TallyVMs(vms []client.WhatIfVM, locks []client.LockWait) Tally {
 			t.Managed, t.Manager = t.Managed+1, vm.RecoveredBy
 		case vm.Unprotected:
 			t.Unprotected++
+		case vm.Uncertain:
+			t.Uncertain, t.Doubt = t.Uncertain+1, cmp.Or(t.Doubt, vm.Why)
 		default:
 			t.Stuck, t.Hold = t.Stuck+1, cmp.Or(t.Hold, vm.Hold)
 		}
@@ -69,6 +83,10 @@ func TallyVMs(vms []client.WhatIfVM, locks []client.LockWait) Tally {
 // Outcome returns the overall result.
 func (t Tally) Outcome() client.Outcome {
 	switch recovered := t.Restart + t.Managed; {
+	case t.Uncertain > 0 && t.Stuck == 0:
+		return client.OutcomeUnknown
+	case t.Uncertain > 0:
+		return client.OutcomePartial
 	case recovered+t.Stuck == 0:
 		return client.OutcomeNothing
 	case t.Stuck == 0:
@@ -95,6 +113,9 @@ func (t Tally) Clause() string {
 		}
 		parts = append(parts, stuck)
 	}
+	if t.Uncertain > 0 {
+		parts = append(parts, fmt.Sprintf("it is not certain that %s would restart (%s)", plain.Count(t.Uncertain, "VM"), strings.TrimSuffix(t.Doubt, ".")))
+	}
 	if t.Unprotected > 0 {
 		parts = append(parts, plain.Count(t.Unprotected, "unprotected VM")+" would stay down")
 	}
@@ -110,7 +131,7 @@ func (t Tally) noun() string {
 
 func (t Tally) restarts() string {
 	which := plain.Count(t.Restart, t.noun())
-	if t.Restart > 1 && t.Managed+t.Stuck+t.Unprotected == 0 {
+	if t.Restart > 1 && t.Managed+t.Stuck+t.Uncertain+t.Unprotected == 0 {
 		which = strings.Replace("all "+which, "all 2 ", "both ", 1)
 	}
 	text := fmt.Sprintf("%s would restart in %s", which, FormatEstimate(t.LastRestartAfter))

@@ -100,9 +100,6 @@ func TestFailingStartConditionWarnsAndDelaysThePlan(t *testing.T) {
 	}
 	fails := tried(recovery.TrialResult{Failure: "its IP address is unknown"})
 	passes := tried(recovery.TrialResult{Subnet: netip.MustParsePrefix("10.80.0.0/24")})
-	policy := func(id haven.VMID, set func(*haven.Policy)) change {
-		return func(c *site) { set(&c.s.VMs[id].Facts.Policy) }
-	}
 	const notOnC = "b-1 would wait 5 min for b-0 (tcp:5432) on c: the test needs an address in 10.80.0.0/24"
 	for name, tt := range map[string]struct {
 		set     change
@@ -111,11 +108,11 @@ func TestFailingStartConditionWarnsAndDelaysThePlan(t *testing.T) {
 	}{
 		"not tried yet":           {set: allOf()},
 		"it fails":                {fails, true, "b-1 would wait 5 min for b-0 (tcp:5432), because that test fails: its IP address is unknown"},
-		"the rule is gone":        {set: allOf(fails, policy("b-1", func(p *haven.Policy) { p.StartAfter = nil }))},
-		"nothing would restart":   {set: allOf(fails, policy("b-1", func(p *haven.Policy) { p.Priority = haven.PriorityOff }))},
+		"the rule is gone":        {set: allOf(fails, withPolicy("b-1", func(p *haven.Policy) { p.StartAfter = nil }))},
+		"nothing would restart":   {set: allOf(fails, withPolicy("b-1", func(p *haven.Policy) { p.Priority = haven.PriorityOff }))},
 		"it passes on the target": {passes, false, notOnC},
-		"it fails on the target":  {allOf(passes, policy("b-0", func(p *haven.Policy) { p.PreferredHosts = []haven.HostID{"c"} })), true, notOnC},
-		"that host is ruled out":  {set: allOf(passes, policy("b-0", func(p *haven.Policy) { p.AllowedHosts = []haven.HostID{"a", "b"} }))},
+		"it fails on the target":  {allOf(passes, withPolicy("b-0", func(p *haven.Policy) { p.PreferredHosts = []haven.HostID{"c"} })), true, notOnC},
+		"that host is ruled out":  {set: allOf(passes, withPolicy("b-0", func(p *haven.Policy) { p.AllowedHosts = []haven.HostID{"a", "b"} }))},
 	} {
 		c := threeHosts()
 		for id, address := range map[haven.HostID]string{"a": "10.80.0.1", "b": "10.80.0.2", "c": "10.77.0.3"} {

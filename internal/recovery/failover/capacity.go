@@ -2,6 +2,8 @@ package failover
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -22,13 +24,21 @@ const (
 
 // Capacity computes whether all VMs would find a new host if the given number of hosts failed. checked has
 // the results of checking which hosts can start each VM. While some VMs are unchecked, a Yes becomes
-// Unknown.
-func Capacity(o recovery.PlanningInput, checked client.Capacity, failures int) client.Capacity {
-	s := o.Survives(failures)
+// Unknown. forecasts has the VMs that a forecast leaves without a host, for each host whose failure was forecast.
+func Capacity(o recovery.PlanningInput, forecasts map[haven.HostID][]vmrestart.Placement, checked client.Capacity, failures int) client.Capacity {
+	vms, pinned := map[haven.VMID]*vmrestart.PlanVM{}, 0
+	for i := range o.VMs {
+		vms[o.VMs[i].ID] = &o.VMs[i]
+		if recovery.Pinned(o.VMs[i]) {
+			pinned++
+		}
+	}
+	survives := func(n int) vmrestart.Survival { return withForecasts(o.Survives(n), forecasts, vms) }
+	s := survives(failures)
 	v := client.Capacity{Failures: failures, Survives: s.Holds(), Cases: s.Cases, Tried: s.Tried, Lost: s.Lost, Waits: o.WaitingVMs, Tied: o.CountSingleHostVMs()}
 	v.Survived = failures
 	if v.Survives != haven.Yes {
-		for v.Survived--; v.Survived > 0 && o.Survives(v.Survived).Holds() != haven.Yes; {
+		for v.Survived--; v.Survived > 0 && survives(v.Survived).Holds() != haven.Yes; {
 			v.Survived--
 		}
 	}
@@ -37,13 +47,6 @@ func Capacity(o recovery.PlanningInput, checked client.Capacity, failures int) c
 	v.Unchecked = checked.Unchecked
 	if v.Unchecked > 0 && v.Survives == haven.Yes {
 		v.Survives = haven.Unknown
-	}
-	vms, pinned := map[haven.VMID]*vmrestart.PlanVM{}, 0
-	for i := range o.VMs {
-		vms[o.VMs[i].ID] = &o.VMs[i]
-		if recovery.Pinned(o.VMs[i]) {
-			pinned++
-		}
 	}
 	for _, l := range s.Worst {
 		loss := client.CapacityLoss{Hosts: l.Hosts, MissingMiB: l.MissingMiB, Proof: string(l.Proof), Count: len(l.Left)}
@@ -56,6 +59,44 @@ func Capacity(o recovery.PlanningInput, checked client.Capacity, failures int) c
 	}
 	v.Sentence = capacitySentence(v, pinned)
 	return v
+}
+
+// withForecasts corrects the planner's result for the failures of single hosts that were forecast.
+func withForecasts(s vmrestart.Survival, forecasts map[haven.HostID][]vmrestart.Placement, vms map[haven.VMID]*vmrestart.PlanVM) vmrestart.Survival {
+	for _, host := range slices.Sorted(maps.Keys(forecasts)) {
+		loss := vmrestart.Loss{Hosts: []haven.HostID{host}, Proof: vmrestart.LossPlanThere}
+		for _, p := range forecasts[host] {
+			vm := vms[p.VM]
+			if vm == nil { // It has gone since the forecast.
+				continue
+			}
+			loss.Left = append(loss.Left, p)
+			if p.Hold == haven.HoldCapacity {
+				loss.MissingMiB += vm.MemoryMiB + vm.OverheadMiB
+			}
+		}
+		listed := slices.IndexFunc(s.Worst, func(l vmrestart.Loss) bool { return slices.Contains(l.Hosts, host) })
+		switch {
+		case listed >= 0 && s.Failures > 1: // A larger failure that includes this host is lost anyway.
+		case listed >= 0 && len(loss.Left) > 0:
+			s.Worst[listed].Left, s.Worst[listed].MissingMiB = loss.Left, loss.MissingMiB
+		case s.Lost > len(s.Worst): // There are more losses than can be listed, so one more or less changes no answer.
+		case listed >= 0:
+			s.Worst, s.Lost = slices.Delete(s.Worst, listed, listed+1), s.Lost-1
+		case len(loss.Left) > 0:
+			s.Worst, s.Lost = append(s.Worst, loss), s.Lost+1
+		}
+	}
+	return s
+}
+
+// CapacityCaveat returns a sentence about the first host whose VMs would stay down although they would fit, or "".
+func CapacityCaveat(v client.Capacity, r client.Readiness) string {
+	i := slices.IndexFunc(r.Hosts, func(h client.HostReadiness) bool { return h.VMs > 0 && h.Hang.Recovers == haven.No })
+	if v.Survives != haven.Yes || i < 0 {
+		return ""
+	}
+	return fmt.Sprintf(" But if %s hung now, VMs would stay down for another reason; see 'haven status'.", r.Hosts[i].Host)
 }
 
 // capacitySentence summarizes a capacity result for operators.

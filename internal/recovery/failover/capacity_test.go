@@ -49,7 +49,7 @@ func TestCapacitySentenceNamesTheFailingHosts(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if v := Capacity(tt.planningInput, client.Capacity{}, tt.failures); v.Sentence != tt.want || v.Survived != tt.survived {
+			if v := Capacity(tt.planningInput, nil, client.Capacity{}, tt.failures); v.Sentence != tt.want || v.Survived != tt.survived {
 				t.Errorf("%d: %s\nwant %d: %s", v.Survived, v.Sentence, tt.survived, tt.want)
 			}
 		})

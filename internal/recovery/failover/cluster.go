@@ -14,7 +14,20 @@ import (
 
 // clusterFindings lists what stands in the way whichever host fails. Root causes come before
 // their effects, because the summary names the first.
-func clusterFindings(f Facts) (all []finding) {
+func clusterFindings(f Facts) []finding {
+	all := setupFindings(f)
+	if f.Starting {
+		all = append(all, holdFinding("", haven.Hold{Reason: haven.HoldGrace}).withLevel(client.LevelPending))
+	}
+	all = append(all, platformFindings(f, "")...)
+	if !f.Planned {
+		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "the master has not checked capacity yet"})
+	}
+	return all
+}
+
+// setupFindings lists the faults in the set-up of the hosts and their network.
+func setupFindings(f Facts) (all []finding) {
 	for _, check := range []func(Facts, Host) (finding, bool){secondMaster, impostor, missingAddress, certificateFinding, dataDisk, configFinding} {
 		for _, h := range f.Hosts {
 			if x, found := check(f, h); found {
@@ -34,32 +47,24 @@ func clusterFindings(f Facts) (all []finding) {
 	for _, id := range f.PathLost {
 		all = append(all, blocking(client.CausePathLost, id, f.PathLostWhy, "Repair that network. To see which hosts cannot reach each other: haven doctor").withLevel(client.LevelWarning))
 	}
-	if f.Starting {
-		all = append(all, holdFinding("", haven.Hold{Reason: haven.HoldGrace}).withLevel(client.LevelPending))
-	}
-	all = append(all, platformFindings(f, "")...)
-	if !f.Planned {
-		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "the master has not checked capacity yet"})
-	}
 	return all
 }
 
 func secondMaster(_ Facts, h Host) (finding, bool) {
 	return blocking(client.CauseSecondMaster, h.ID, "following a second master, "+string(h.OtherMaster),
-		cmp.Or(h.OtherMasterFix, "If these hosts do not rejoin by themselves, see their logs: journalctl -u havend")), h.OtherMaster != ""
+		cmp.Or(h.OtherMasterFix, "If these hosts do not rejoin by themselves, see their logs: journalctl -u havend")).asOpenOutcome(), h.OtherMaster != ""
 }
 
-// impostor reports another machine that uses a host's name. That blocks failover, because the other
-// machine's signs of life would hide a failure of the host.
+// impostor reports another machine that uses a host's name. Its signs of life could hide a failure of the host.
 func impostor(_ Facts, h Host) (finding, bool) {
-	return blocking(client.CauseImpostor, h.ID, "another machine uses this name and is refused: "+h.Impostor, notify.ImpostorAdvice), h.Impostor != ""
+	return blocking(client.CauseImpostor, h.ID, "another machine uses this name and is refused: "+h.Impostor, notify.ImpostorAdvice).asOpenOutcome(), h.Impostor != ""
 }
 
 func certificateFinding(f Facts, h Host) (finding, bool) {
 	expired := !h.CertificateEnds.IsZero() && !f.Now.Before(h.CertificateEnds)
 	return blocking(client.CauseCertificateExpired, h.ID,
 		"the certificate expired on "+h.CertificateEnds.UTC().Format(time.DateOnly)+", so new connections fail",
-		"Copy it to {host}.pem beside the CA's key, run 'haven pki renew {host}.pem' there, and copy it back. Then on {host}: systemctl reload havend haven-helper"), expired
+		"Copy it to {host}.pem beside the CA's key, run 'haven pki renew {host}.pem' there, and copy it back. Then on {host}: systemctl reload havend haven-helper").asOpenOutcome(), expired
 }
 
 // dataDisk reports a data disk that is full or nearly full. A full disk blocks failover whatever the host's
@@ -75,10 +80,10 @@ func dataDisk(_ Facts, h Host) (finding, bool) {
 func configFinding(f Facts, h Host) (finding, bool) {
 	if h.SettingsProblem != "" {
 		return blocking(client.CauseConfigDiffers, h.ID, "the cluster's settings are not fully in force: "+h.SettingsProblem,
-			"See the log of havend on {host}. It tries again by itself; 'haven config rollback' undoes a change"), true
+			"See the log of havend on {host}. It tries again by itself; 'haven config rollback' undoes a change").asOpenOutcome(), true
 	}
 	return blocking(client.CauseConfigDiffers, h.ID, "the configuration differs from that of the master, "+string(f.Master),
-		"Make haven.yaml the same on all hosts, then restart the agents one at a time. For the sections that differ: haven doctor"), h.ConfigDiffers
+		"Make haven.yaml the same on all hosts, then restart the agents one at a time. For the sections that differ: haven doctor").asOpenOutcome(), h.ConfigDiffers
 }
 
 const fixLibvirt = "On {host}: systemctl status libvirtd virtqemud"

@@ -28,10 +28,8 @@ func describe(o recovery.Obstacle) finding {
 			"Check the network and storage connections of {host} and of the master. For details: haven hosts {host}").asOpenOutcome()
 	case recovery.FaultJoining:
 		x.detail, x.fix = "it is joining, and has not caught up with the ledger yet", ""
-	case recovery.FaultWitnessMustLead:
-		x.detail = "the remaining hypervisor cannot use a heartbeat store, so the failure is confirmed only if a witness becomes the master"
 	case recovery.FaultProofMayBeLate:
-		x.detail = "too few hosts would be left on the heartbeat store, so the failure is confirmed only if the host is seen to be off before its last heartbeat is stale"
+		x.detail = "too few hosts would be left on the heartbeat store, so the failure is confirmed only if the BMC reports it within seconds"
 	case recovery.FaultDevice:
 		x = deviceFinding(o.Host, o.Device)
 	case recovery.FaultRouter:

@@ -3,11 +3,13 @@ package failover
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -15,7 +17,7 @@ import (
 )
 
 // Failure is the prediction for some hosts that fail together. Failure plans, what-if answers and drills are all
-// built from it.
+// built from it. It is not safe for concurrent use.
 type Failure struct {
 	Hosts       []haven.HostID
 	Predictions map[recovery.Cause]map[haven.HostID]*recovery.Prediction
@@ -25,19 +27,28 @@ type Failure struct {
 	// Unchecked reports whether it is not known yet which hosts can start a VM.
 	Unchecked func(haven.VMID) bool
 
-	vms       map[haven.VMID]*vmrestart.PlanVM
-	stopping  map[haven.VMID]haven.Priority // the priorities of the VMs that were asked to shut down
-	forecasts map[recovery.Cause]recovery.Forecast
-	offline   map[haven.VMID]map[haven.HostID]string
-	start     time.Duration
-	measured  int
+	vms      []*vmrestart.PlanVM
+	stopping map[haven.VMID]haven.Priority // the priorities of the VMs that were asked to shut down
+	offline  map[haven.VMID]map[haven.HostID]string
+	faults   []finding // see AddFaults
+
+	forecaster *recovery.Forecaster
+	played     []played
 }
 
-// PredictFailure predicts the failure of these hosts by each cause.
+// played is the result of one forecast. Most causes of failure lead to the same releases, and share it.
+type played struct {
+	releases map[haven.VMID]recovery.Release
+	recovery.Forecast
+	err error
+}
+
+// PredictFailure predicts the failure of these hosts by each cause. The result does not refer to the state.
 func PredictFailure(s *ledger.State, p *recovery.Predictor, o recovery.PlanningInput, hosts []haven.HostID) *Failure {
 	f := &Failure{
-		Hosts: hosts, Predictions: map[recovery.Cause]map[haven.HostID]*recovery.Prediction{}, vms: map[haven.VMID]*vmrestart.PlanVM{},
+		Hosts: hosts, Predictions: map[recovery.Cause]map[haven.HostID]*recovery.Prediction{},
 		Unchecked: func(haven.VMID) bool { return false }, offline: o.Offline, stopping: map[haven.VMID]haven.Priority{},
+		forecaster: p.Forecaster(o, hosts),
 	}
 	for _, cause := range recovery.Causes() {
 		f.Predictions[cause] = map[haven.HostID]*recovery.Prediction{}
@@ -47,97 +58,164 @@ func PredictFailure(s *ledger.State, p *recovery.Predictor, o recovery.PlanningI
 	}
 	for i := range o.VMs {
 		if slices.Contains(hosts, o.VMs[i].Last) {
-			f.vms[o.VMs[i].ID] = &o.VMs[i]
+			f.vms = append(f.vms, &o.VMs[i])
 			if vm := s.VMs[o.VMs[i].ID]; vm != nil && vm.StopRequested() {
 				f.stopping[vm.ID] = s.PolicyOf(vm).Priority
 			}
 		}
 	}
-	f.start, f.measured = recovery.StartTook(s)
-	f.forecasts = map[recovery.Cause]recovery.Forecast{}
-	usual := p.Forecast(o, hosts, nil, f.start)
-	for _, cause := range recovery.Causes() {
-		f.forecasts[cause] = usual
-		if delays, someRestart := f.delays(cause); len(delays) > 0 && someRestart {
-			f.forecasts[cause] = p.Forecast(o, hosts, delays, f.start)
-		}
-	}
 	return f
 }
 
-// delays returns the VMs that could not restart after the first proof about their host, such as a storage cut that
-// does not cover their disks. It also reports whether any VM could restart at all.
-func (f *Failure) delays(cause recovery.Cause) (delays map[haven.VMID]recovery.Delay, someRestart bool) {
-	delays = map[haven.VMID]recovery.Delay{}
-	for id, vm := range f.vms {
-		d := f.Predictions[cause][vm.Last].DelayOf(id)
-		if d != (recovery.Delay{}) {
-			delays[id] = d
+// AddFaults adds the faults from which the status concludes more than the predictor knows.
+func (f *Failure) AddFaults(facts Facts) {
+	all := setupFindings(facts)
+	for i := range facts.Hosts {
+		h := &facts.Hosts[i]
+		if !slices.Contains(f.Hosts, h.ID) {
+			continue
 		}
-		someRestart = someRestart || !d.StaysDown()
+		all = append(all, cephFinding(h, facts.Upgrading)...)
+		if len(h.Served.Paths) > 0 { // The predictor may miss a VM that uses this storage.
+			all = append(all, serverFinding(h.ID, recovery.Serves(h.Served)).asOpenOutcome())
+		}
 	}
-	return delays, someRestart
+	f.faults = slices.DeleteFunc(all, func(x finding) bool { return x.outcomeLevel() == client.LevelWarning })
+}
+
+// forecast returns the forecast for these releases.
+func (f *Failure) forecast(releases map[haven.VMID]recovery.Release) played {
+	if i := slices.IndexFunc(f.played, func(p played) bool { return maps.Equal(p.releases, releases) }); i >= 0 {
+		return f.played[i]
+	}
+	p := played{releases: releases}
+	p.Forecast, p.err = f.forecaster.Forecast(releases)
+	f.played = append(f.played, p)
+	return p
+}
+
+// forecasts returns what would become of the VMs, and what would if no hold kept any of them down.
+func (f *Failure) forecasts(cause recovery.Cause, proved time.Duration) (actual, unhindered played) {
+	releases, lockWaits := map[haven.VMID]recovery.Release{}, map[haven.VMID]recovery.Release{}
+	down := 0
+	for _, vm := range f.vms {
+		prediction := f.Predictions[cause][vm.Last]
+		wait, never := lockWait(vm.ID, locksAfter(prediction.RouteOf(vm.ID), f.Locks))
+		release := prediction.ReleaseOf(vm.ID, proved)
+		release.LockWait, release.StaysLocked = wait, never != ""
+		releases[vm.ID] = release
+		lockWaits[vm.ID] = recovery.Release{LockWait: wait, StaysLocked: never != ""}
+		if release.Never || release.Held {
+			down++
+		}
+	}
+	switch down {
+	case 0:
+		return f.forecast(releases), played{}
+	case len(f.vms):
+		return played{}, f.forecast(lockWaits)
+	}
+	return f.forecast(releases), f.forecast(lockWaits)
 }
 
 // Plan returns the plan for one cause. VMs that a hold would keep down still show their targets.
 func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
-	p := client.FailurePlan{Hosts: f.Hosts, Cause: string(cause), VMs: []client.PlannedVM{}, Start: client.MillisOf(f.start), Measured: f.measured}
+	p := client.FailurePlan{
+		Hosts: f.Hosts, Cause: string(cause), VMs: []client.PlannedVM{},
+		Start: client.MillisOf(f.forecaster.Start), Measured: f.forecaster.Measured,
+	}
 	p.Locks = slices.DeleteFunc(slices.Clone(f.Locks), func(w client.LockWait) bool {
 		of := f.Predictions[cause][w.Host]
 		return of != nil && of.First.Proof == haven.ProofLease // See locksAfter.
 	})
-	f.addProofs(&p, cause)
+	proved := f.addProofs(&p, cause)
+	actual, unhindered := f.forecasts(cause, proved)
 	var first recovery.Obstacle
+	var answers []client.WhatIfVM
 	held := 0
-	for _, placed := range f.forecasts[cause].Placed {
-		vm := f.vms[placed.VM]
-		v, route := PlannedVM(vm, placed), f.Predictions[cause][vm.Last].RouteOf(vm.ID)
-		if priority, stopping := f.stopping[v.VM]; stopping {
-			v.Priority, v.Why = priority, StaysOffAsAsked(v.Name)
+	for _, vm := range f.vms {
+		prediction, forecast := f.Predictions[cause][vm.Last], &actual
+		route := prediction.RouteOf(vm.ID)
+		if route.Obstacles.Clear() == haven.No {
+			forecast = &unhindered
+			first, held = cmp.Or(first, route.Obstacles.First()), held+1
 		}
-		f.addStart(&p, &v, route)
-		v.NoNetwork = f.offline[v.VM][v.To]
-		if v.NoNetwork != "" {
-			v.Notes = append(slices.Clip(v.Notes), fmt.Sprintf("it would be cut off: on %s, %s", v.To, v.NoNetwork))
-		}
-		for _, w := range f.forecasts[cause].FailingWaits {
-			if w.VM == v.VM {
-				v.Notes = append(slices.Clip(v.Notes), "it "+w.Consequence())
-			}
-		}
-		open := f.Predictions[cause][vm.Last].UncertainTarget
-		mayRestartElsewhere := v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm)
-		switch o := route.Obstacles.First(); {
-		case route.Obstacles.Clear() == haven.No:
-			v.Recovers = haven.No
-			v.HeldBy = o.Hold.Reason
-			v.HeldWhy = obstacleText(o, vm.Last)
-			first, held = cmp.Or(first, o), held+1
-		case f.Unchecked(vm.ID) && len(open) > 0: // Over an unreliable connection, the VM's check may never finish.
-			v.HeldBy, v.HeldWhy = haven.HoldNoHost, obstacleText(open.First(), vm.Last)
-		case f.Unchecked(vm.ID):
-		case placed.Host == "" && len(open) > 0 && mayRestartElsewhere:
-			v.HeldBy, v.HeldWhy = v.Hold, obstacleText(open.First(), vm.Last)
-		case v.Hold == haven.HoldLocked && !route.LeavesLocks && mayBeReleased(vm.ID, f.Locks):
-			v.HeldBy, v.HeldWhy = v.Hold, releaseUncertain
-		case v.To == "":
-			v.Recovers = haven.No
-		case o.Pending:
-			v.HeldBy, v.HeldWhy = o.Hold.Reason, obstacleText(o, vm.Last)
-		default:
-			v.Recovers = haven.Yes
-		}
+		v := f.plannedVM(vm, forecast)
+		addStart(&p, &v, vm, forecast.Forecast, locksAfter(route, f.Locks))
+		f.decide(&v, vm, prediction, forecast.err)
 		p.VMs = append(p.VMs, v)
+		answers = append(answers, answerFor(v, &p))
 	}
 	if held > 0 && held == len(p.VMs) {
 		p.Hold, p.Problem = first.Hold.Reason, new(Problem(first))
 	}
+	tally := summary.TallyVMs(answers, p.Locks)
+	tally.OnlyProtected = true
+	p.Outcome, p.Summary = tally.Outcome(), summary.IfAllFail(f.Hosts, p.Cause)+", "+tally.Clause()+"."
 	return p
 }
 
+// plannedVM describes where a forecast puts a VM.
+func (f *Failure) plannedVM(vm *vmrestart.PlanVM, forecast *played) client.PlannedVM {
+	v := PlannedVM(vm, forecast.Placed[vm.ID])
+	if priority, stopping := f.stopping[v.VM]; stopping {
+		v.Priority, v.Why = priority, StaysOffAsAsked(v.Name)
+	}
+	v.NoNetwork = f.offline[v.VM][v.To]
+	if v.NoNetwork != "" {
+		v.Notes = append(slices.Clip(v.Notes), fmt.Sprintf("it would be cut off: on %s, %s", v.To, v.NoNetwork))
+	}
+	for _, w := range forecast.FailingWaits {
+		if w.VM == v.VM {
+			v.Notes = append(slices.Clip(v.Notes), "it "+w.Consequence())
+		}
+	}
+	return v
+}
+
+// decide sets whether a VM would recover and, if that is not "yes", what stands in the way beside its placement.
+func (f *Failure) decide(v *client.PlannedVM, vm *vmrestart.PlanVM, prediction *recovery.Prediction, forecastErr error) {
+	route, doubtfulHost := prediction.RouteOf(vm.ID), prediction.UncertainTarget
+	obstacle := route.Obstacles.First()
+	mayRestartElsewhere := v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm)
+	answer := func(recovers haven.Tri, hold, why string) { v.Recovers, v.HeldBy, v.HeldWhy = recovers, hold, why }
+	switch {
+	case route.Obstacles.Clear() == haven.No:
+		answer(haven.No, obstacle.Hold.Reason, obstacleText(obstacle, vm.Last))
+	case forecastErr != nil:
+		answer(haven.Unknown, "", "Haven could not "+forecastErr.Error())
+	case f.Unchecked(vm.ID) && len(doubtfulHost) > 0: // Over an unreliable connection, the VM's check may never finish.
+		answer(haven.Unknown, haven.HoldNoHost, obstacleText(doubtfulHost.First(), vm.Last))
+	case f.Unchecked(vm.ID):
+		answer(haven.Unknown, "", "no other host has confirmed yet that it can start "+vm.Name)
+	case v.Hold == haven.HoldLocked && !route.LeavesLocks && mayBeReleased(vm.ID, f.Locks):
+		answer(haven.Unknown, v.Hold, releaseUncertain)
+	case v.To == "" && v.Hold == "":
+		answer(haven.Unknown, "", "the simulated restart of "+vm.Name+" has no result")
+	case v.To == "" && v.Hold != haven.HoldLocked && len(doubtfulHost) > 0 && mayRestartElsewhere:
+		answer(haven.Unknown, v.Hold, obstacleText(doubtfulHost.First(), vm.Last))
+	case v.To == "":
+		answer(haven.No, "", "")
+	case outcome(f.faults).Recovers == haven.No:
+		answer(haven.No, haven.HoldNeedsOperator, f.worstFault())
+	case obstacle.Pending:
+		answer(haven.Unknown, obstacle.Hold.Reason, obstacleText(obstacle, vm.Last))
+	case len(f.faults) > 0:
+		answer(haven.Unknown, "", f.worstFault())
+	default:
+		answer(haven.Yes, "", "")
+	}
+}
+
+// worstFault describes the first fault that is certain to prevent a recovery, or else the first of all.
+func (f *Failure) worstFault() string {
+	i := max(0, slices.IndexFunc(f.faults, func(x finding) bool { return x.outcomeLevel() == client.LevelBlocking }))
+	return merge(f.faults[i : i+1])[0].Text()
+}
+
 // addProofs records in the plan how and when the failed hosts would get their first proof, and which would get
-// none. With several hosts, the slowest determines the times.
-func (f *Failure) addProofs(p *client.FailurePlan, cause recovery.Cause) {
+// none. With several hosts, the slowest determines the times. It returns the time of that proof.
+func (f *Failure) addProofs(p *client.FailurePlan, cause recovery.Cause) (proved time.Duration) {
 	for _, id := range f.Hosts {
 		p.OffProved = max(p.OffProved, client.MillisOf(f.Predictions[recovery.PowerLost][id].First.After))
 		p.Fenced = max(p.Fenced, client.MillisOf(f.Predictions[recovery.Hung][id].First.After))
@@ -146,26 +224,23 @@ func (f *Failure) addProofs(p *client.FailurePlan, cause recovery.Cause) {
 			p.NoMajority = r.Obstacles.First().Hold.Detail
 		case r.Obstacles.Clear() == haven.No:
 			p.Unproved = append(p.Unproved, id)
-		case r.After >= p.Proved.Duration():
-			p.Proof, p.Proved = r.Proof, client.MillisOf(r.After)
+		case r.After >= proved:
+			p.Proof, proved = r.Proof, r.After
 		}
 	}
+	p.Proved = client.MillisOf(proved)
+	return proved
 }
 
 // addStart records in v when the VM would run again. A VM that would stay down is counted in p.Left instead.
-func (f *Failure) addStart(p *client.FailurePlan, v *client.PlannedVM, route recovery.Route) {
-	wait, never := lockWait(v.VM, locksAfter(route, f.Locks))
-	cause := recovery.Cause(p.Cause)
-	runs, timed := f.forecasts[cause].Runs[v.VM]
-	if first := f.vms[f.forecasts[cause].AwaitsProofFor[v.VM]]; first != nil {
-		route.After = max(route.After, f.Predictions[cause][first.Last].RouteOf(first.ID).After)
-	}
+func addStart(p *client.FailurePlan, v *client.PlannedVM, vm *vmrestart.PlanVM, forecast recovery.Forecast, locks []client.LockWait) {
+	wait, never := lockWait(v.VM, locks)
 	switch {
 	case v.Hold == haven.HoldActionNone:
 	case v.To == "":
 		p.Left++
 		if v.Hold == haven.HoldCapacity {
-			p.MissingMiB += v.MemoryMiB + f.vms[v.VM].OverheadMiB
+			p.MissingMiB += v.MemoryMiB + vm.OverheadMiB
 		}
 	case never != "":
 		v.Hold = haven.HoldLocked
@@ -173,13 +248,27 @@ func (f *Failure) addStart(p *client.FailurePlan, v *client.PlannedVM, route rec
 		v.To = ""
 		p.Left++
 		p.Locked++
-	case timed:
-		if route.Obstacles.Clear() != haven.No {
-			runs += max(0, route.After-p.Proved.Duration()) // This VM may have to wait for a later proof than the first.
-		}
-		v.Runs, v.LockWait = new(client.MillisOf(runs+wait)), client.MillisOf(wait)
+	default:
+		v.Runs, v.LockWait = new(client.MillisOf(forecast.Runs[v.VM])), client.MillisOf(wait)
 		p.All = max(p.All, *v.Runs)
 	}
+}
+
+// answerFor returns the short form of a planned VM's outcome, which the plan's summary, the what-if and the drill share.
+// Its Why is a clause.
+func answerFor(v client.PlannedVM, plan *client.FailurePlan) client.WhatIfVM {
+	a := client.WhatIfVM{VM: v.VM, Name: v.Name, MemoryMiB: v.MemoryMiB}
+	switch {
+	case v.Hold == haven.HoldActionNone:
+		a.Unprotected, a.Why = true, v.Why
+	case v.Recovers == haven.Yes:
+		a.To, a.Runs, a.Notes = v.To, plan.Proved+*v.Runs, v.Notes
+	case v.Recovers == haven.Unknown:
+		a.Uncertain, a.Why = true, v.HeldWhy
+	default:
+		a.Hold, a.Why = cmp.Or(v.HeldBy, v.Hold), cmp.Or(v.HeldWhy, v.Why)
+	}
+	return a
 }
 
 // StaysOffAsAsked explains why a VM that an operator has asked to shut down would not be restarted.

@@ -24,16 +24,15 @@ func TestPlanNamesProofOrHold(t *testing.T) {
 		set  change
 		want [3]string // after a hang, a power loss and a loss of mains
 	}{
-		"BMC":                     {allOf(), [3]string{off, off, blocked}},
-		"outlet":                  {levels([]recovery.Device{workingDevice("psu")}), always(off)},
-		"watchdog":                {watchdogs, [3]string{off, off, watchdog}},
-		"storage cut":             {storageCut, [3]string{cut, off, cut}},
-		"no device":               {noBMC, always(haven.HoldNoDevice)},
-		"disarmed":                {allOf(watchdogs, disarm), always(haven.HoldDisarmed)},
-		"maintenance":             {allOf(watchdogs, maintenance), always(haven.HoldMaintenance)},
-		"limit":                   {atLimit, [3]string{haven.HoldCap, off, haven.HoldCap}},
-		"stores down":             {allOf(watchdogs, storeLost("abc"), withSafetyLimit(outage)), [3]string{outage, off, outage}},
-		"stores down and no GUID": {allOf(storeLost("abc"), withHostFacts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })), always(outage)},
+		"BMC":         {allOf(), [3]string{off, off, blocked}},
+		"outlet":      {levels([]recovery.Device{workingDevice("psu")}), always(off)},
+		"watchdog":    {watchdogs, [3]string{off, off, watchdog}},
+		"storage cut": {storageCut, [3]string{cut, off, cut}},
+		"no device":   {noBMC, always(haven.HoldNoDevice)},
+		"disarmed":    {allOf(watchdogs, disarm), always(haven.HoldDisarmed)},
+		"maintenance": {allOf(watchdogs, maintenance), always(haven.HoldMaintenance)},
+		"limit":       {atLimit, [3]string{haven.HoldCap, off, haven.HoldCap}},
+		"stores down": {allOf(watchdogs, storeLost("abc"), withSafetyLimit(outage)), [3]string{outage, off, outage}},
 	} {
 		f := threeHosts(tt.set).fail("b")
 		for i, cause := range recovery.Causes() {
@@ -219,7 +218,7 @@ func TestPowerLossIsOpenWhileTheStoreMayWork(t *testing.T) {
 		"works":         {allOf(), haven.Yes},
 		"is not tested": {withHostFacts("ac", func(h *recovery.HostFacts) { h.Stores["nfs1"] = haven.Unknown }), haven.Unknown},
 		"drops out":     {allOf(storeLost("c"), withHostFacts("c", func(h *recovery.HostFacts) { h.StoreFlaps = true })), haven.Unknown},
-		"is down":       {storeLost("abc"), haven.No},
+		"is down":       {storeLost("abc"), haven.Unknown},
 	} {
 		if vm := threeHosts(noGUID, noPowerOff, tt.store).fail("b").Plan(recovery.PowerLost).VMs[0]; vm.Recovers != tt.want {
 			t.Errorf("the store %s: got %+v, want %s", name, vm, tt.want)
@@ -227,33 +226,29 @@ func TestPowerLossIsOpenWhileTheStoreMayWork(t *testing.T) {
 	}
 }
 
-// The failed host's last heartbeat verifies the store for its only remaining reader, until that heartbeat is stale.
-func TestLoneReaderConfirmsOnlyAQuickPowerLoss(t *testing.T) {
-	answersIn := func(took time.Duration) change {
-		return withHostFacts("abc", func(h *recovery.HostFacts) { h.Levels[0][0].Took = took })
-	}
+// Only for seconds does the failed host's last heartbeat make up for the stores that the survivors lack.
+func TestPowerLossIsUnknownIfTheSurvivorsLackStores(t *testing.T) {
 	noGUID := withHostFacts("abc", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })
+	witness := allOf(func(c *site) { c.s.Hosts["c"].Role = haven.RoleWitness }, withHostFacts("c", func(h *recovery.HostFacts) { h.Stores = nil }))
 	for name, tt := range map[string]struct {
 		set    change
 		failed haven.HostID
-		want   haven.Tri
 	}{
-		"the master reads the store":        {storeLost("c"), "b", haven.Yes},
-		"a follower reads the store":        {storeLost("a"), "b", haven.Yes},
-		"the master fails":                  {storeLost("c"), "a", haven.Unknown},
-		"the device may be too slow":        {allOf(storeLost("c"), answersIn(1300*time.Millisecond)), "b", haven.Unknown},
-		"the device is too slow":            {allOf(storeLost("c"), answersIn(2*time.Second)), "b", haven.No},
-		"the failed host's store drops out": {allOf(storeLost("bc"), withHostFacts("b", func(h *recovery.HostFacts) { h.StoreFlaps = true })), "b", haven.Unknown},
-		"the failed host has no store":      {storeLost("bc"), "b", haven.No},
-		"it has a different store":          {allOf(storeLost("c"), differentStoreOnB), "b", haven.No},
-		"no survivor has a store":           {storeLost("ac"), "b", haven.No},
+		"one survivor reads the store": {allOf(noGUID, storeLost("c")), "b"},
+		"the master fails":             {allOf(noGUID, storeLost("c")), "a"},
+		"no survivor has a store":      {allOf(noGUID, storeLost("ac")), "b"},
+		"a witness and one hypervisor": {allOf(storeLost("ab"), witness), "a"},
 	} {
-		after := threeHosts(noGUID, tt.set).fail(tt.failed).Predictions
-		if got := after[recovery.PowerLost][tt.failed].Off.Obstacles; got.Clear() != tt.want {
-			t.Errorf("%s, power loss: got %+v, want %s", name, got, tt.want)
+		c := threeHosts(tt.set)
+		after := c.fail(tt.failed).Predictions
+		if got := after[recovery.PowerLost][tt.failed].Off.Obstacles; got.Clear() != haven.Unknown || got.First().Fault != recovery.FaultProofMayBeLate {
+			t.Errorf("%s, power loss: got %+v, want unknown", name, got)
 		}
 		if got := after[recovery.Hung][tt.failed].Off.Obstacles; got.Clear() != haven.No {
 			t.Errorf("%s, hang: got %+v, want no", name, got)
+		}
+		if r := c.assess(); r.State != client.ReadinessNotReady {
+			t.Errorf("%s: the check passes: %+v", name, r)
 		}
 	}
 }
@@ -286,31 +281,14 @@ func TestReleaseThatDependsOnTheNextMasterIsUnknown(t *testing.T) {
 	}
 }
 
-// Without a store, the last hypervisor distrusts its own view, but a witness believes its report. As the master,
-// that hypervisor also has the failed host's last report, for long enough to read the BMC.
-func TestPowerLossWithoutStoresDependsOnTheMaster(t *testing.T) {
-	for master, want := range map[haven.HostID]haven.Tri{"a": haven.Unknown, "b": haven.Yes, "c": haven.Yes} {
-		c := threeHosts(storeLost("ab"), withHostFacts("c", func(h *recovery.HostFacts) { h.Stores = nil }))
-		c.s.Hosts["c"].Role, c.in.Self = haven.RoleWitness, master
-		after := c.fail("a").Predictions
-		if got := after[recovery.PowerLost]["a"].Off.Obstacles; got.Clear() != want {
-			t.Errorf("a power loss under the master %s: got %+v, want %s", master, got, want)
-		}
-		if got := after[recovery.Hung]["a"].Off.Obstacles; got.Clear() != haven.No {
-			t.Errorf("a hang under the master %s: got %+v, want no", master, got)
-		}
-	}
-}
-
 // Only the master a misses the reports of c. If c reads the store, the next master keeps VMs away from b.
 func TestHostWithoutStoreGetsNoVMsIfAnotherHostRejoins(t *testing.T) {
 	for _, rejoins := range []bool{false, true} {
 		c := threeHosts(storeLost("b"), withHostFacts("c", func(h *recovery.HostFacts) { h.Stores, h.MasterLinkDown = nil, rejoins }))
 		c.in.Hosts["c"] = recovery.HostView{Verdict: haven.VerdictPartitioned}
-		planning := recovery.NewPlanningInput(c.s, c.in, c.cfg)
-		placed := recovery.NewPredictor(c.s, c.in, c.cfg, c.f).Forecast(planning, []haven.HostID{"a"}, nil, time.Second).Placed
-		if onB := placed[0].Host == "b"; onB == rejoins {
-			t.Errorf("host c rejoins: %t; got %+v", rejoins, placed[0])
+		vm := c.fail("a").Plan(recovery.PowerLost).VMs[0]
+		if onB := vm.To == "b"; onB == rejoins {
+			t.Errorf("host c rejoins: %t; got %+v", rejoins, vm)
 		}
 	}
 }
@@ -324,12 +302,5 @@ func TestUnreachableDeviceIsUnknownIfAVoterCannotBeAsked(t *testing.T) {
 		if vm := c.fail("a").Plan(recovery.Hung).VMs[0]; vm.Recovers != want {
 			t.Errorf("the link to c is down: %t; got %+v, want %s", linkDown, vm, want)
 		}
-	}
-}
-
-func TestFlappingVoterCountsAmongThoseLeft(t *testing.T) {
-	c := threeHosts(withHostFacts("b", func(h *recovery.HostFacts) { h.Flaps = true }), withHostFacts("c", func(h *recovery.HostFacts) { h.Votes = false }))
-	if vm := c.fail("a").Plan(recovery.Hung).VMs[0]; vm.Recovers != haven.No || !strings.Contains(vm.HeldWhy, "1 of 3 voters") {
-		t.Errorf("got %+v, want no restart with 1 of 3 voters left", vm)
 	}
 }

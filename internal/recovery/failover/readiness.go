@@ -24,7 +24,7 @@ type finding struct {
 	// risk marks a finding that fails the cluster's readiness check, but does not count in the predicted outcome of
 	// any single host's failure.
 	risk bool
-	// leavesOpen marks a risk that makes the outcome of its host's failure unknown.
+	// leavesOpen marks a risk that makes the outcome of a failure unknown.
 	leavesOpen bool
 	// agentStopped marks the finding about a stopped agent, and tooFewHosts a finding that may only be its
 	// consequence. oneProblemPerCause uses them to avoid reporting one fault twice.
@@ -99,7 +99,8 @@ func Assess(f Facts) client.Readiness {
 		}
 		own := append(hostFindings(h), platformFindings(f, h.ID)...)
 		hang, mains, warnings := predictedFindings(&h)
-		row := client.HostReadiness{Host: h.ID, VMs: h.VMs, Hang: outcome(shared, hang, own), PowerLoss: outcome(shared, mains, own)}
+		ceph := cephFinding(&h, f.Upgrading)
+		row := client.HostReadiness{Host: h.ID, VMs: h.VMs, Hang: outcome(shared, hang, own, ceph), PowerLoss: outcome(shared, mains, own, ceph)}
 		r.Hosts = append(r.Hosts, row)
 		plug := plugFindings(f, &h, mains, row.Hang.Recovers, row.PowerLoss.Recovers)
 		for _, x := range slices.Concat(hang, own, warnings, plug, leaseFindings(&h)) {

@@ -72,7 +72,9 @@ func threeHosts(changes ...change) *site {
 	return c
 }
 
-func (c *site) assess() client.Readiness {
+func (c *site) assess() client.Readiness { return failover.Assess(c.facts()) }
+
+func (c *site) facts() failover.Facts {
 	p := recovery.NewPredictor(c.s, c.in, c.cfg, c.f)
 	f := failover.Facts{Now: noon(), Master: c.in.Self, Stores: c.f.Detector.Stores, Planned: true, PlugAccepted: true}
 	for _, id := range c.ids {
@@ -83,7 +85,7 @@ func (c *site) assess() client.Readiness {
 	for _, set := range c.report {
 		set(&f)
 	}
-	return failover.Assess(f)
+	return f
 }
 
 func assess(changes ...change) client.Readiness { return threeHosts(changes...).assess() }

@@ -28,7 +28,7 @@ func DescribeVMs(f Facts, vms []client.VM) {
 		default:
 			own, key := *h, nameOnHost{v.Name, v.Owner}
 			own.Stranded, own.Health.Overdue = stranded[key], overdue[key]
-			v.Readiness = vmReadiness(shared, own, v, f.PlugAccepted || f.Upgrading)
+			v.Readiness = vmReadiness(slices.Concat(shared, cephFinding(h, f.Upgrading)), own, v, f.PlugAccepted || f.Upgrading)
 		}
 	}
 }

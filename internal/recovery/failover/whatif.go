@@ -51,13 +51,13 @@ func (w whatIf) caseOf(cause recovery.Cause) (client.WhatIfCase, summary.Tally) 
 	}
 	for i := range w.vms {
 		if vm := &w.vms[i]; runs(vm) {
-			c.VMs = append(c.VMs, w.vmOutcome(vm, r))
+			c.VMs = append(c.VMs, w.vmOutcome(vm, &r))
 		}
 	}
 	slices.SortFunc(c.VMs, func(a, b client.WhatIfVM) int {
 		return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
 	})
-	tally := summary.TallyVMs(c.VMs, w.forecast.Locks)
+	tally := summary.TallyVMs(c.VMs, r.Locks)
 	c.Outcome = tally.Outcome()
 	c.Summary = plain.Sentence(tally.Clause())
 	c.Total = tally.LastRestartAfter
@@ -76,44 +76,46 @@ func runs(vm *client.VM) bool {
 }
 
 // vmOutcome returns what would become of one VM.
-func (w whatIf) vmOutcome(vm *client.VM, plan client.FailurePlan) client.WhatIfVM {
+func (w whatIf) vmOutcome(vm *client.VM, plan *client.FailurePlan) client.WhatIfVM {
 	v := client.WhatIfVM{VM: vm.VM, Name: vm.Name, MemoryMiB: vm.MemoryMiB, Unprotected: !MeantToRestart(vm)}
-	var p client.PlannedVM
-	if i := slices.IndexFunc(plan.VMs, func(p client.PlannedVM) bool { return p.VM == vm.VM }); i >= 0 {
-		p = plan.VMs[i]
-	}
-	host := w.forecast.Predictions[recovery.Cause(plan.Cause)][w.host]
-	// A cloud manager does not wait for other hosts to list their VMs.
-	guest := slices.DeleteFunc(slices.Concat(host.Off.Obstacles, host.StartObstacles), func(o recovery.Obstacle) bool { return o.Hold.Reason == haven.HoldMaybeElsewhere })
+	planned := slices.IndexFunc(plan.VMs, func(p client.PlannedVM) bool { return p.VM == vm.VM })
+	guest := guestObstacles(w.forecast.Predictions[recovery.Cause(plan.Cause)][w.host])
 	switch {
-	case p.To != "" && p.Recovers != haven.No:
-		v.To = p.To
-		v.Runs = plan.Proved + *cmp.Or(p.Runs, &plan.All)
-		v.Notes = p.Notes
-		v.Unprotected = false
-		if p.HeldWhy != "" {
-			v.Notes = append(slices.Clip(v.Notes), "this is not certain yet: "+p.HeldWhy)
-		}
 	case vm.StopRequested:
 		v.Why = plain.Capital(StaysOffAsAsked(vm.Name))
 	case v.Unprotected && vm.Protected:
 		v.Why = "Its priority is off."
+	case planned >= 0:
+		p := plan.VMs[planned]
+		v = answerFor(p, plan)
+		if v.Hold != "" && p.HeldBy == "" {
+			v.Why = plain.Hold(haven.Hold{Reason: p.Hold, Detail: p.Why}, w.names)
+		}
+		if v.Why != "" {
+			v.Why = plain.Sentence(v.Why)
+		}
 	case v.Unprotected:
 		v.Why = plain.Sentence("Not protected: " + cmp.Or(vm.Why, vm.NotProtected))
-	case vm.RecoveredBy != "" && guest.Clear() == haven.No:
+	case vm.RecoveredBy == "": // It has arrived since the plan was made, or is leaving.
+		v.Uncertain, v.Why = true, "It is not known yet whether another host can start it."
+	case guest.Clear() == haven.No:
 		v.Hold, v.Why = guest.First().Hold.Reason, Problem(guest.First()).Text()+"."
-	case vm.RecoveredBy != "" && w.platform == "":
-		v.RecoveredBy = vm.RecoveredBy
-	case vm.RecoveredBy != "":
+	case w.platform != "":
 		v.Hold, v.Why = haven.HoldPlatform, plain.Sentence(w.platform)
-	case p.Recovers == haven.Unknown:
-		v.Why = "It is not known yet whether another host can start it."
-	case p.HeldBy != "":
-		v.Hold, v.Why = p.HeldBy, plain.Sentence(p.HeldWhy)
+	case len(guest) > 0:
+		v.Uncertain, v.Why = true, Problem(guest.First()).Text()+"."
 	default:
-		v.Hold, v.Why = p.Hold, plain.Sentence(plain.Hold(haven.Hold{Reason: p.Hold, Detail: p.Why}, w.names))
+		v.RecoveredBy = vm.RecoveredBy
 	}
 	return v
+}
+
+// guestObstacles returns what would keep a cloud manager from recovering the guests of a failed host. It does not
+// wait for other hosts to list their VMs.
+func guestObstacles(p *recovery.Prediction) recovery.Obstacles {
+	return slices.DeleteFunc(slices.Concat(p.Off.Obstacles, p.StartObstacles), func(o recovery.Obstacle) bool {
+		return o.Hold.Reason == haven.HoldMaybeElsewhere
+	})
 }
 
 // MeantToRestart reports whether Haven or a cloud manager is to restart a VM when its host fails.

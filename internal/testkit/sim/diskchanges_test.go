@@ -195,7 +195,7 @@ func TestStatusIsUnsureOfDisksThatChangedUnreported(t *testing.T) {
 		d.ChangeDisk(d.h.N(), world.Snapshot)
 		d.Sleep(noticedWithin)
 		d.expect("haven status --verbose", 0, `the disks of vm\d changed while the agent did not report`)
-		if said := (trial{d.Cluster, d.h, sim.Hang}).status(); len(said) != 1 || !said[0].openDisks {
+		if said, _ := (trial{d.Cluster, d.h, sim.Hang}).status(); len(said) != 1 || !said[0].leavesOpen() {
 			d.Broken("the status predicts %+v, want unknown because of the disks", said)
 		}
 	})

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -55,30 +54,6 @@ func (c *Cluster) Definition(n int) []byte { return c.definition(n) }
 
 // Replace gives the BMC another GUID.
 func (b *BMC) Replace() { b.change(func(b *BMC) { b.guid = "cc234567-89ab-cdef-a123-456789abcd09" }) }
-
-// ReleaseDiffersWithout reports whether the lock_release step works on some of the other hosts, but not on all.
-func (c *Cluster) ReleaseDiffersWithout(failed *Host) bool {
-	states := map[bool]bool{}
-	for _, h := range c.hosts {
-		if h != failed {
-			states[h.noRelease.Load()] = true
-		}
-	}
-	return len(states) == 2
-}
-
-// LeavesNoStoreWithTwoHosts reports whether each store works for at most one of the other hosts.
-func (c *Cluster) LeavesNoStoreWithTwoHosts(failed *Host) bool {
-	return !slices.ContainsFunc(c.heartbeatStores(), func(s *store) bool {
-		return len(slices.DeleteFunc(slices.Clone(c.hosts), func(h *Host) bool { return h == failed || h.Witness || !s.works(h.ID) })) > 1
-	})
-}
-
-// LeavesWitnessAndHostWithoutStore reports whether the other hosts are a witness and one hypervisor for which no store works.
-func (c *Cluster) LeavesWitnessAndHostWithoutStore(failed *Host) bool {
-	left := slices.DeleteFunc(slices.Clone(c.hosts), func(h *Host) bool { return h == failed || h.Witness })
-	return c.s.Witnesses > 0 && len(left) == 1 && !slices.ContainsFunc(c.heartbeatStores(), func(s *store) bool { return s.works(left[0].ID) })
-}
 
 // Chip returns how the host's watchdog device behaves.
 func (h *Host) Chip() Chip { return h.watchdog.chip() }

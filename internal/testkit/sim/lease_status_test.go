@@ -46,7 +46,7 @@ func TestStatusOfSiteWithOnlyLeases(t *testing.T) {
 			d.expect("haven status --check", 0, "Lease in force", "!Warning", noBMCAdvice)
 			d.expect("haven hosts {host}", 0, "Lease held")
 			d.expect("haven plan --fail {host}", 0, "about 16s after the failure", "!Locks", noBMCAdvice)
-			d.expect("haven drill --fail {host}", 0, "its NFS sessions on .* have ended", "would restart in about")
+			d.expect("haven drill --fail {host}", 0, "its NFS sessions have ended", "would restart in about")
 			d.expect("haven disarm --reason switch", 0)
 			d.untilOnlyLeased()
 			d.expect("haven status --verbose", 0, "!no storage lease", noBMCAdvice)

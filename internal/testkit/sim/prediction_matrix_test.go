@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,41 +13,6 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
-
-func (tr trial) whatIf() []promise {
-	var w client.WhatIf
-	err := tr.ask("/v1/hosts/"+string(tr.victim.ID)+"/what-if", &w)
-	if err != nil && strings.Contains(err.Error(), "already has an open incident") {
-		return nil // It predicts nothing for such a host.
-	}
-	said := map[haven.VMID]promise{}
-	for _, k := range w.Cases {
-		for _, vm := range k.VMs {
-			if k.Cause == string(tr.how) {
-				said[vm.VM] = promise{recovers: haven.TriOf(vm.To != ""), within: vm.Runs.Duration(), why: vm.Hold + " " + vm.Why}
-			}
-		}
-	}
-	return tr.eachVM("what-if", err, said)
-}
-
-// drill need not play the loss of mains.
-func (tr trial) drill() []promise {
-	var d client.Drill
-	err := tr.ask("/v1/drill?fail="+string(tr.victim.ID), &d)
-	said := map[haven.VMID]promise{}
-	for _, w := range d.Walks {
-		for _, vm := range w.VMs {
-			if w.Cause == string(tr.how) {
-				said[vm.VM] = promise{recovers: haven.TriOf(vm.To != ""), within: vm.Runs.Duration(), why: fmt.Sprint(vm.Hold, w.Held)}
-			}
-		}
-	}
-	if len(said) == 0 && tr.how == sim.MainsLoss {
-		return nil
-	}
-	return tr.eachVM("drill", err, said)
-}
 
 // doctor speaks only of the loss of mains.
 func (tr trial) doctor() []promise {
@@ -209,7 +173,7 @@ func survivorSituations() (all []situation) {
 	return all
 }
 
-// TestPredictionMatrix asks status, plan, what-if, drill and doctor about a failure, and then makes it happen.
+// TestPredictionMatrix asks status, plan, what-if, drill, capacity and doctor about a failure, and then makes it happen.
 func TestPredictionMatrix(t *testing.T) {
 	short := map[string]haven.Tri{ // and whether the VMs restart
 		"BMC/armed/hung":                        haven.Yes,
@@ -271,7 +235,7 @@ func (s situation) play(c *sim.Cluster) {
 		}
 	}
 	c.Sleep(noticedWithin)
-	promises := tr.definite(tr.status, tr.plan, tr.whatIf, tr.drill, tr.doctor)
+	promises := slices.Concat(tr.promises(), tr.doctor())
 	vms := protectedOn(c, tr.victim)
 	if len(vms) == 0 {
 		c.Broken("%s has no VM left", tr.victim.ID)
@@ -280,7 +244,11 @@ func (s situation) play(c *sim.Cluster) {
 		promises = append(promises, promise{source: "this test", vms: vms, recovers: s.restarts})
 	}
 	o := tr.fail()
+	broken := slices.ContainsFunc(s.conditions, func(k condition) bool { return k.fault != nil })
 	for _, p := range promises {
+		if broken && p.leavesOpen() {
+			continue
+		}
 		if wrong := o.contradicts(p); wrong != "" {
 			c.Broken("%s", wrong)
 		}

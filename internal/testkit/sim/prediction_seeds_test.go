@@ -174,7 +174,8 @@ func playPredictions(t *testing.T, seeds, onePath []uint64, pair bool) {
 }
 
 func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story string) {
-	faults := c.LeaveFaults(r.IntN(3), []int{0, 1, 1, 1, 1, 2, 2, 2, 3}[r.IntN(9)])
+	repaired := r.IntN(3)
+	faults := c.LeaveFaults(repaired, []int{0, 1, 1, 1, 1, 2, 2, 2, 3}[r.IntN(9)])
 	faults = append(faults, c.LeaveUplinkFaults()...)
 	c.Sleep(noticedWithin + time.Duration(r.Int64N(int64(20*time.Second))))
 	hosts := slices.DeleteFunc(slices.Clone(c.Hosts()), func(h *sim.Host) bool { return h.Frozen() || len(protectedOn(c, h)) == 0 })
@@ -183,14 +184,9 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 		return fmt.Sprintf("faults %q", faults)
 	}
 	tr := trial{c, hosts[r.IntN(len(hosts))], []sim.Failure{sim.Hang, sim.Hang, sim.PowerLoss, sim.PowerLoss, sim.MainsLoss}[r.IntN(5)]}
-	promises := tr.definite(tr.status, tr.plan)
+	promises := tr.promises()
 	story = fmt.Sprintf("faults %q; %s (master: %t) %s at %s", faults, tr.victim.ID, tr.victim == c.Master(), tr.how, c.Now().Round(time.Second))
-	election := tr.victim == c.Master()
-	witnessDecides := c.LeavesWitnessAndHostWithoutStore(tr.victim)
-	loneReader := c.LeavesNoStoreWithTwoHosts(tr.victim)
-	disksChanged := slices.ContainsFunc(c.Since(0, sim.User), func(e sim.Event) bool {
-		return e.Host == tr.victim.ID && strings.HasPrefix(e.Text, "changes the disk of")
-	})
+	broken := repaired+len(faults) > 0 || c.Unreliable() // A repaired fault may have left a host off.
 	o := tr.fail()
 	tr.checkNetworks(promises, o, results)
 	for _, p := range promises {
@@ -201,16 +197,8 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 			result = "not kept, because " + o.latent
 		case p.recovers == haven.No && o.waitedForOperator(p.vms):
 			result = "restarted after an operator powered the host off"
-		case p.open && c.Unreliable():
-			result = "left open by an unreliable connection"
-		case p.openRelease && election && c.ReleaseDiffersWithout(tr.victim):
-			result = "left open by a lock_release step that works on only some hosts"
-		case p.openDisks && disksChanged:
-			result = "left open by disks that changed unreported"
-		case p.needsWitness && election && tr.how == sim.PowerLoss && witnessDecides:
-			result = "left open, because a witness must win the election"
-		case p.needsQuickElection && election && tr.how == sim.PowerLoss && loneReader:
-			result = "left open, because the election may take too long"
+		case p.leavesOpen() && broken:
+			result = "left open while something was broken"
 		default:
 			result = "WRONG"
 			c.Broken("%s", wrong)

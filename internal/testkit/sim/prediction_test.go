@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -35,16 +34,8 @@ type promise struct {
 	recovers haven.Tri
 	within   time.Duration // zero if it names no time
 	why      string
-	// open is set for an unknown answer that fails the check and blames an unreliable connection.
-	open bool
-	// openRelease is the same for one that blames a lock_release step.
-	openRelease bool
-	// openDisks is the same for one that blames disks which changed while the agent did not report, or a block copy.
-	openDisks bool
-	// needsWitness is set for an unknown answer that needs a witness to win the election.
-	needsWitness bool
-	// needsQuickElection is set for an unknown answer that needs a master before the victim's last heartbeat is stale.
-	needsQuickElection bool
+	// explained is set for an unknown answer that names its cause, while the check fails.
+	explained bool
 	// reachable is set if the plan promises a host with the VM's network.
 	reachable bool
 }
@@ -94,17 +85,17 @@ func (tr trial) eachVM(source string, err error, said map[haven.VMID]promise) (a
 	return all
 }
 
-func (tr trial) plan() []promise {
-	var plan client.FailurePlan
-	err := tr.ask(fmt.Sprintf("/v1/plan?fail=%s&cause=%s", tr.victim.ID, tr.how), &plan)
+func (tr trial) askPlan() (plan client.FailurePlan, err error) {
+	err = tr.ask(fmt.Sprintf("/v1/plan?fail=%s&cause=%s", tr.victim.ID, tr.how), &plan)
+	return plan, err
+}
+
+// plan returns the promises of a plan.
+func (tr trial) plan(plan client.FailurePlan, err error, checkFails bool) []promise {
 	said := map[haven.VMID]promise{}
 	for _, vm := range plan.VMs {
 		p := promise{recovers: vm.Recovers, why: fmt.Sprint(plan.Proof, " ", vm.HeldBy, " ", vm.HeldWhy, " ", vm.Hold, " ", vm.To, " ", vm.Why)}
-		p.open = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "may be late or fail")
-		p.openRelease = p.recovers == haven.Unknown && vm.HeldBy == haven.HoldLocked
-		p.openDisks = p.recovers == haven.Unknown && vm.HeldBy == haven.HoldOutdated
-		p.needsWitness = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "a witness becomes the master")
-		p.needsQuickElection = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "before its last heartbeat is stale")
+		p.explained = checkFails && vm.HeldWhy != ""
 		p.reachable = vm.Recovers == haven.Yes && vm.NoNetwork == ""
 		if vm.Runs != nil { // No plan can know that a guest will hang again after its restart.
 			p.within = (plan.Proved + *vm.Runs).Duration() + tr.c.WaitForHungGuests(vm.VM)
@@ -114,22 +105,23 @@ func (tr trial) plan() []promise {
 	return tr.eachVM("plan", err, said)
 }
 
-// status returns the predictions of the status. It refreshes the checks, so it is called first. It
-// predicts nothing for a host that loses power while its BMC stays up.
-func (tr trial) status() []promise {
+// status returns the predictions of the status, and whether its check fails. It refreshes the checks, so it is called
+// first. It predicts nothing for a host that loses power while its BMC stays up.
+func (tr trial) status() (_ []promise, checkFails bool) {
 	var st client.Status
 	err := tr.ask("/v1/status?fresh=true", &st)
+	checkFails = !st.Healthy
 	if tr.how == sim.PowerLoss {
-		return nil
+		return nil, checkFails
 	}
 	p := promise{source: "status", vms: protectedOn(tr.c, tr.victim), recovers: haven.No}
 	if err != nil || st.Readiness == nil {
 		p.why = fmt.Sprint("no readiness: ", err)
-		return []promise{p}
+		return []promise{p}, checkFails
 	}
 	host := forecastOf(*st.Readiness, tr.victim)
-	if host.Host == "" && !st.Healthy {
-		return nil // It fails the check, and says nothing about a host that is out of service.
+	if host.Host == "" && checkFails {
+		return nil, checkFails // It says nothing about a host that is out of service.
 	}
 	said := host.Hang
 	if tr.how == sim.MainsLoss {
@@ -139,15 +131,11 @@ func (tr trial) status() []promise {
 	if p.recovers == haven.No {
 		p.vms = append(p.vms, tr.migratedUnconfirmed()...)
 	}
-	p.open = p.recovers == haven.Unknown && !st.Healthy && slices.Contains(said.Causes, client.CauseUnreliable)
-	p.openRelease = p.recovers == haven.Unknown && !st.Healthy && slices.Contains(said.Causes, client.CauseLockRelease)
-	p.openDisks = p.recovers == haven.Unknown && !st.Healthy && slices.ContainsFunc(st.Readiness.Problems, func(problem client.ReadinessProblem) bool {
-		return problem.Cause == client.CauseBlockCopy || strings.Contains(problem.Text(), "only if Haven finds the new ones")
-	})
-	if st.Healthy && host.Hang.Recovers == haven.No {
+	p.explained = checkFails && len(said.Causes) > 0
+	if !checkFails && host.Hang.Recovers != haven.Yes {
 		tr.c.Broken("the check passes, although it says of %+v", host)
 	}
-	return []promise{p}
+	return []promise{p}, checkFails
 }
 
 // migratedUnconfirmed returns the VMs that a migration has moved or copied to another host, but that Haven must
@@ -164,16 +152,32 @@ func (tr trial) migratedUnconfirmed() (vms []haven.VMID) {
 	return vms
 }
 
-// definite repeats a question until no part of the answer is unknown, for unknownFor at most.
-func (tr trial) definite(sources ...func() []promise) (all []promise) {
+// promises returns what the status and the plan say. It asks again while an answer is unknown, for unknownFor at most.
+//
+// All other forecasts must agree with the plan. The cluster can change between two questions, so they are at fault
+// only if they differ each time.
+func (tr trial) promises() (all []promise) {
+	agreed := false
 	for end := tr.c.Now() + unknownFor; ; tr.c.Sleep(10 * time.Second) {
-		all = nil
-		for _, source := range sources {
-			all = append(all, source()...)
+		status, checkFails := tr.status()
+		plan, err := tr.askPlan()
+		all = slices.Concat(status, tr.plan(plan, err, checkFails))
+		var differences []string
+		if !agreed && err == nil {
+			differences = tr.differences(plan, status)
+			agreed = len(differences) == 0
+			if !agreed { // The other questions took time, and a drill tests fence devices.
+				all = nil
+			}
 		}
-		if tr.c.Now() >= end || !slices.ContainsFunc(all, func(p promise) bool { return p.recovers == haven.Unknown }) {
-			return all
+		settled := all != nil && !slices.ContainsFunc(all, func(p promise) bool { return p.recovers == haven.Unknown })
+		if !settled && tr.c.Now() < end {
+			continue
 		}
+		for _, d := range differences {
+			tr.c.Broken("%s", d)
+		}
+		return all
 	}
 }
 
@@ -213,6 +217,10 @@ func (tr trial) fail() outcome {
 func (o outcome) waitedForOperator(vms []haven.VMID) bool {
 	return o.manualOff > 0 && slices.ContainsFunc(vms, func(id haven.VMID) bool { return o.restarted[id] > o.manualOff })
 }
+
+// leavesOpen reports whether a promise is "unknown" with its cause, and fails the check. That is a right answer
+// while something is broken.
+func (p promise) leavesOpen() bool { return p.recovers == haven.Unknown && p.explained }
 
 // contradicts says how the outcome differs from a promise, or returns "".
 func (o outcome) contradicts(p promise) string {

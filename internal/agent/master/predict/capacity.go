@@ -1,6 +1,7 @@
 package predict
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -15,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/failover"
 	"github.com/haven-ha/haven/internal/recovery/hostcheck"
+	"github.com/haven-ha/haven/vmrestart"
 )
 
 const (
@@ -34,8 +36,10 @@ type CapacityCache struct {
 type CapacityResult struct {
 	term  *master.Term
 	input recovery.PlanningInput
-	View  client.Capacity
-	at    time.Time
+	// left is the other input: the VMs that forecasts have left without a host.
+	left map[haven.HostID][]vmrestart.Placement
+	View client.Capacity
+	at   time.Time
 }
 
 // Latest returns the latest result of the given term, or nil.
@@ -77,7 +81,7 @@ func (pl *Planner) RunCapacity(ctx context.Context, m *master.Term) {
 		begun := time.Now()
 		if pl.d.Config.Current().Restart.HostFailures == 0 {
 			alarm = failover.CapacityAlarm{}
-		} else if found := pl.checkCapacity(m); found != nil && ctx.Err() == nil {
+		} else if found := pl.checkCapacity(m, pl.placementsOf(m)); found != nil && ctx.Err() == nil {
 			if n := alarm.Step(begun, found.View); n != nil {
 				pl.d.Notices.Publish(*n)
 			}
@@ -102,8 +106,8 @@ func (pl *Planner) planningInput(m *master.Term) (o recovery.PlanningInput, all 
 	return o, all, true
 }
 
-// checkCapacity updates the cached result. It plans again only if the input has changed.
-func (pl *Planner) checkCapacity(m *master.Term) *CapacityResult {
+// checkCapacity updates the cached result. It plans again only if the input has changed. p may be nil.
+func (pl *Planner) checkCapacity(m *master.Term, p *placements) *CapacityResult {
 	o, assessed, ok := pl.planningInput(m)
 	if !ok {
 		return nil
@@ -112,13 +116,16 @@ func (pl *Planner) checkCapacity(m *master.Term) *CapacityResult {
 		o.Hosts[i].LoadPercent = 0 // It changes constantly, and affects only the order of hosts.
 	}
 	found := &CapacityResult{term: m, input: o, at: time.Now()}
-	if last := pl.CapacityCache.Latest(m); last != nil && reflect.DeepEqual(last.input, o) {
+	if p != nil {
+		found.left = p.forecasts.left
+	}
+	if last := pl.CapacityCache.Latest(m); last != nil && reflect.DeepEqual(last.input, o) && reflect.DeepEqual(last.left, found.left) {
 		found.View = last.View
 	} else {
 		o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed)
 		var checked client.Capacity
 		assessed.Summarize(&checked)
-		found.View = failover.Capacity(o, checked, pl.d.Config.Current().Restart.HostFailures)
+		found.View = failover.Capacity(o, found.left, checked, pl.d.Config.Current().Restart.HostFailures)
 	}
 	pl.CapacityCache.latest.Store(found)
 	return found
@@ -135,7 +142,7 @@ func (pl *Planner) ViewCapacity() (any, error) {
 	if found := pl.CapacityCache.Latest(m); found != nil {
 		v = found.View
 		v.Age = client.MillisOf(time.Since(found.at))
-		v.Sentence += pl.QuorumWarning()
+		v.Sentence += cmp.Or(pl.QuorumWarning(), failover.CapacityCaveat(v, pl.Readiness()))
 	} else if v.Failures == 0 {
 		v.Sentence = "It is not watched: restart.host_failures is 0."
 	}

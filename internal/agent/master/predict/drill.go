@@ -17,9 +17,9 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/explain/summary"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
-	"github.com/haven-ha/haven/internal/recovery/failover/drill"
 )
 
 // DrillTimeout bounds a whole drill.
@@ -63,38 +63,38 @@ func (q *probeLog) note(what, of string, began time.Time, err error, answer stri
 	q.all = append(q.all, p)
 }
 
+// drill makes the queries that a recovery would need. It then plans the failure with their results.
 func (pl *Planner) drill(ctx context.Context, m *master.Term, host haven.HostID) (client.Drill, error) {
+	hypervisors, err := pl.hostsToAsk(host)
+	if err != nil {
+		return client.Drill{}, err
+	}
 	var q probeLog
 	var wg sync.WaitGroup
 	var asked []client.DrillProbe
 	var guests []client.DrillVM
 	wg.Go(func() { asked, guests = pl.d.Platform.Drill(ctx, host) })
-	s, err := pl.buildScene(ctx, m, host, &q)
+	wg.Go(func() {
+		began := time.Now()
+		q.note("master", string(pl.d.Host), began, pl.d.Consensus.VerifyLeadership(ctx, m.Leadership), "A majority of the voters confirms it")
+	})
+	wg.Go(func() { pl.drillNeighbours(ctx, host, &q) })
+	wg.Go(func() { pl.drillDevices(ctx, host, &q) })
+	wg.Go(func() { pl.drillInventories(ctx, hypervisors, &q) })
 	wg.Wait()
+	pl.drillStores(host, &q)
+	causes := []recovery.Cause{recovery.PowerLost, recovery.Hung}
+	f, err := pl.PredictFailure(ctx, []haven.HostID{host}, causes, true)
 	if err != nil {
 		return client.Drill{}, err
 	}
-	f, err := pl.PredictFailure(ctx, []haven.HostID{host}, true)
-	if err != nil {
-		return client.Drill{}, err
-	}
-	s.Locks = drillLocks(f.Locks)
-	d := client.Drill{Host: host, By: pl.d.Host, Locks: f.Locks, Election: client.MillisOf(s.Election)}
-	for _, cause := range []recovery.Cause{recovery.PowerLost, recovery.Hung} {
-		r, err := drill.Simulate(ctx, s, cause)
-		if err != nil {
-			return client.Drill{}, err
-		}
-		plan := f.Plan(cause)
-		r = withPredictedObstacles(r, f.Predictions[cause][host].First, plan)
-		w := withGuests(viewDrillResult(cause, r, plan.VMs), guests)
-		if w.ElectionAdds, err = electionDelay(ctx, s, cause, r); err != nil {
-			return client.Drill{}, err
-		}
+	d := client.Drill{Host: host, By: pl.d.Host, Locks: f.Locks, Election: client.MillisOf(f.Election)}
+	for _, cause := range causes {
+		w := f.Drill(cause, guests)
 		summary.DescribeWalk(&d, &w)
 		d.Walks = append(d.Walks, w)
 	}
-	order := []string{"master", "neighbour", "store", "power", "inventory", "disks"}
+	order := []string{"master", "neighbour", "store", "power", "inventory"}
 	slices.SortFunc(q.all, func(x, y client.DrillProbe) int {
 		return cmp.Or(cmp.Compare(slices.Index(order, x.What), slices.Index(order, y.What)), strings.Compare(x.Of, y.Of))
 	})
@@ -102,83 +102,29 @@ func (pl *Planner) drill(ctx context.Context, m *master.Term, host haven.HostID)
 	return d, nil
 }
 
-// electionDelay returns how much sooner a recovery would end if it needed no new master.
-func electionDelay(ctx context.Context, s drill.Scene, cause recovery.Cause, with drill.Result) (client.Millis, error) {
-	if s.Election == 0 || with.Proof == "" {
-		return 0, nil
-	}
-	s.Election = 0
-	without, err := drill.Simulate(ctx, s, cause)
-	return client.MillisOf(max(0, with.Took-without.Took)), err
-}
-
-// withGuests adds a cloud manager's guests to a drill's result. If a hold prevents the host from being
-// confirmed off, the guests would not be recovered either, so they get the same hold.
-func withGuests(w client.DrillWalk, guests []client.DrillVM) client.DrillWalk {
-	for _, g := range guests {
-		if g.RecoveredBy != "" && len(w.Held) > 0 {
-			g.RecoveredBy, g.Hold = "", w.Held[0]
+// hostsToAsk returns the hosts that would have to list their VMs after the failure of a host. It refuses a host that
+// is off already.
+func (pl *Planner) hostsToAsk(failed haven.HostID) (hosts []haven.HostID, err error) {
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[failed]; h != nil && h.ConfirmedOff() {
+			err = api.Refused("%s went down and has not rejoined; for details, run: haven explain %s", failed, failed)
 		}
-		w.VMs = append(w.VMs, g)
-	}
-	return w
-}
-
-// viewDrillResult converts the result of simulating one cause of failure into its form in the API.
-func viewDrillResult(cause recovery.Cause, r drill.Result, planned []client.PlannedVM) client.DrillWalk {
-	w := client.DrillWalk{
-		Cause: string(cause), Held: r.Held, Total: client.MillisOf(r.Took), Steps: []client.DrillStep{}, VMs: []client.DrillVM{},
-	}
-	slowest := time.Duration(0)
-	for _, s := range r.Steps {
-		w.Steps = append(w.Steps, client.DrillStep{After: client.MillisOf(s.After), Took: client.MillisOf(s.Took), What: s.What})
-		if s.Took > slowest {
-			slowest, w.Slowest = s.Took, s.What
-		}
-	}
-	for _, vm := range r.VMs {
-		v := client.DrillVM{VM: vm.ID, Name: vm.Name, To: vm.To, Runs: client.MillisOf(vm.RunsAfter)}
-		if vm.Hold.Reason != "" {
-			v.Hold = vm.Hold.Reason + ": " + vm.Hold.Detail
-		}
-		// The plan explains why it chose a target, which applies only if the drill chose the same host.
-		if i := slices.IndexFunc(planned, func(p client.PlannedVM) bool { return p.VM == vm.ID && p.To == vm.To }); i >= 0 {
-			v.Why, v.Notes = planned[i].Why, planned[i].Notes
-		}
-		w.VMs = append(w.VMs, v)
-	}
-	return w
-}
-
-// buildScene probes everything that a recovery would need, and captures the current state.
-func (pl *Planner) buildScene(ctx context.Context, m *master.Term, host haven.HostID, q *probeLog) (drill.Scene, error) {
-	s := pl.newScene(m, host, q)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		began := time.Now()
-		q.note("master", string(pl.d.Host), began, pl.d.Consensus.VerifyLeadership(ctx, m.Leadership), "A majority of the voters confirms it")
+		hosts = slices.DeleteFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { return id == failed })
 	})
-	wg.Go(func() { s.Neighbours = pl.drillNeighbours(ctx, host, q) })
-	wg.Go(func() { s.Devices, s.Storage = pl.drillDevices(ctx, host, q) })
-	wg.Go(func() { s.RequestTime = pl.drillInventories(ctx, host, q) })
-	wg.Wait()
-	pl.drillStores(host, q)
-	err := pl.capture(ctx, m, &s)
-	return s, err
+	return hosts, err
 }
 
 // drillNeighbours has the host's neighbours probe it, as they would if it were suspected.
-func (pl *Planner) drillNeighbours(ctx context.Context, host haven.HostID, q *probeLog) []drill.Neighbour {
+func (pl *Planner) drillNeighbours(ctx context.Context, host haven.HostID, q *probeLog) {
 	n := detectorcfg.Of(pl.d.Config.Current()).ProbeCount
 	if host == pl.d.Host {
 		n++ // One of them may be the next master.
 	}
 	ids := pl.d.Prober.NeighboursFor(host, n)
-	all := make([]drill.Neighbour, len(ids))
 	parts := map[haven.EvidenceKind]string{haven.EvidenceProbeAgent: "agent", haven.EvidenceProbeHelper: "helper", haven.EvidenceProbeTCP: "TCP port"}
 	kinds := []haven.EvidenceKind{haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP}
 	var wg sync.WaitGroup
-	for i, id := range ids {
+	for _, id := range ids {
 		wg.Go(func() {
 			began := time.Now()
 			answer, err := pl.d.Prober.AskNeighbour(ctx, id, host, kinds, pl.d.Config.Current().Detection.ProbeTimeout)
@@ -188,7 +134,6 @@ func (pl *Planner) drillNeighbours(ctx context.Context, host haven.HostID, q *pr
 					seen = append(seen, parts[r.Kind])
 				}
 			}
-			all[i] = drill.Neighbour{Host: id, Took: time.Since(began)}
 			text := fmt.Sprintf("Cannot reach %s", host)
 			if len(seen) > 0 {
 				text = fmt.Sprintf("Reaches the %s of %s", plain.List(seen), host)
@@ -197,19 +142,15 @@ func (pl *Planner) drillNeighbours(ctx context.Context, host haven.HostID, q *pr
 		})
 	}
 	wg.Wait()
-	return all
 }
 
 // drillDevices tests the host's fence devices.
-func (pl *Planner) drillDevices(ctx context.Context, host haven.HostID, q *probeLog) (all, storage []drill.Device) {
+func (pl *Planner) drillDevices(ctx context.Context, host haven.HostID, q *probeLog) {
 	for _, w := range pl.d.Power.ReadDevices(ctx, host) {
-		b := pl.drillDevice(host, &w)
 		var err error
 		answer := fmt.Sprintf("Power %s; trusted to confirm a power-off", w.Power)
 		if w.Storage {
-			storage, answer = append(storage, b), fmt.Sprintf("Storage access %s; trusted to cut it", w.Power)
-		} else {
-			all = append(all, b)
+			answer = fmt.Sprintf("Storage access %s; trusted to cut it", w.Power)
 		}
 		switch {
 		case w.Failed != "":
@@ -217,21 +158,14 @@ func (pl *Planner) drillDevices(ctx context.Context, host haven.HostID, q *probe
 		case !w.Trusted:
 			err = errors.New("not trusted to confirm a power-off: " + w.Why)
 		}
-		q.note("power", w.Device, time.Now().Add(-b.Took), err, answer)
+		q.note("power", w.Device, time.Now().Add(-w.Took.Duration()), err, answer)
 	}
-	return all, storage
 }
 
-// drillInventories fetches the other hosts' inventories, as is done before each start, and returns
-// the longest response time.
-func (pl *Planner) drillInventories(ctx context.Context, host haven.HostID, q *probeLog) time.Duration {
-	var mu sync.Mutex
-	longest := time.Millisecond
+// drillInventories fetches the inventories of these hosts, as is done before each start.
+func (pl *Planner) drillInventories(ctx context.Context, hosts []haven.HostID, q *probeLog) {
 	var wg sync.WaitGroup
-	for _, id := range pl.d.Config.Current().Hypervisors() {
-		if id == host {
-			continue
-		}
+	for _, id := range hosts {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 			defer cancel()
@@ -241,13 +175,9 @@ func (pl *Planner) drillInventories(ctx context.Context, host haven.HostID, q *p
 				err = errors.New("cannot list all its VMs: " + inv.Why)
 			}
 			q.note("inventory", string(id), began, err, "Lists "+plain.Count(len(inv.VMs), "VM"))
-			mu.Lock()
-			defer mu.Unlock()
-			longest = max(longest, time.Since(began))
 		})
 	}
 	wg.Wait()
-	return longest
 }
 
 // drillStores logs the state of the host's heartbeats from the latest regular read of each store.

@@ -13,7 +13,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/recovery/failover/drill"
 	"github.com/haven-ha/haven/internal/recovery/lockrelease"
 )
 
@@ -85,19 +84,6 @@ func (pl *Planner) askLockPlaces(ctx context.Context, asked, of haven.HostID) (p
 	ctx, cancel := context.WithTimeout(ctx, askPlacesTimeout)
 	defer cancel()
 	return pl.d.Peers.LockPlaces.Call(ctx, asked, of)
-}
-
-// drillLocks converts lock waits into input for a drill. Waits of unknown length cannot be simulated, and
-// are left out.
-func drillLocks(waits []client.LockWait) (locks []drill.Lock) {
-	for _, w := range waits {
-		if w.End == client.LockEndNever || w.Wait > 0 {
-			locks = append(locks, drill.Lock{
-				Place: w.Place, VMs: w.VMs, Wait: w.Wait.Duration(), Released: w.End == client.LockEndRelease, Forever: w.End == client.LockEndNever,
-			})
-		}
-	}
-	return locks
 }
 
 // AddLockReleasePredictions adds to each mount in places whether Haven expects to be able to release the host's locks

@@ -27,6 +27,7 @@ type placements struct {
 	unchecked     map[haven.HostID]int
 	locks         map[haven.HostID]hostLocks
 	offline       map[haven.HostID][]string
+	forecasts     forecasts
 }
 
 // PolicyChanged makes all later answers take account of a VM's policy that has just been committed. It plans nothing:
@@ -52,7 +53,7 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Dur
 	asked := time.Now()
 	locks := pl.refreshLocks(ctx, o, last.locks)
 	waited := time.Since(asked)
-	p := newPlacements(m, changes, o, assessed, locks)
+	p := pl.newPlacements(m, changes, o, assessed, locks)
 	pl.alignCapacity(last, p, len(o.Hosts))
 	if ctx.Err() == nil { // Otherwise hosts had no time to report their locks.
 		pl.placements.Store(p)
@@ -75,7 +76,7 @@ func (pl *Planner) currentPlacements(m *master.Term) *placements {
 	}
 	changes := pl.policyChanges.Load()
 	o, assessed, _ := pl.planningInput(m)
-	p := newPlacements(m, changes, o, assessed, last.locks)
+	p := pl.newPlacements(m, changes, o, assessed, last.locks)
 	pl.alignCapacity(last, p, len(o.Hosts))
 	pl.placements.CompareAndSwap(last, p) // Others would have newer locks.
 	return p
@@ -94,11 +95,11 @@ func (pl *Planner) placementsFor(m *master.Term, hosts map[haven.HostID]bool) *p
 		recovery.OfferRollHosts(s, *in, o.Hosts)
 		hostcheck.Restrict(&o, s, assessed)
 	})
-	return newPlacements(m, changes, o, assessed, last.locks)
+	return pl.newPlacements(m, changes, o, assessed, last.locks)
 }
 
 // newPlacements plans for the failure of each host that has VMs in o. It modifies those.
-func newPlacements(m *master.Term, policyChanges uint64, o recovery.PlanningInput, assessed master.Assessments,
+func (pl *Planner) newPlacements(m *master.Term, policyChanges uint64, o recovery.PlanningInput, assessed master.Assessments,
 	locks map[haven.HostID]hostLocks,
 ) *placements {
 	p := &placements{term: m, policyChanges: policyChanges, unchecked: map[haven.HostID]int{}, locks: locks}
@@ -109,6 +110,8 @@ func newPlacements(m *master.Term, policyChanges uint64, o recovery.PlanningInpu
 		}
 	}
 	unplaced := o.Unplaced()
+	p.forecasts = pl.forecastContested(m, o, unplaced)
+	maps.Copy(unplaced, p.forecasts.left)
 	p.offline = o.RestartedOffline(unplaced)
 	p.stranded = failover.Stranded(o, unplaced, func(id haven.HostID) []client.LockWait { return locks[id].Waits })
 	markFailingStorage(p.stranded, assessed, m.LastInput())
@@ -120,7 +123,7 @@ func newPlacements(m *master.Term, policyChanges uint64, o recovery.PlanningInpu
 func (pl *Planner) alignCapacity(last, next *placements, hosts int) {
 	changed := !reflect.DeepEqual(last.stranded, next.stranded) || !maps.Equal(last.unchecked, next.unchecked)
 	if changed && pl.CapacityCache.Latest(next.term) != nil && hosts <= maxFullRefreshHosts {
-		pl.checkCapacity(next.term)
+		pl.checkCapacity(next.term, next)
 	}
 }
 

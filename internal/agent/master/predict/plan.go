@@ -48,17 +48,17 @@ func (pl *Planner) Plan(ctx context.Context, names, cause string) (any, error) {
 	if !slices.Contains(recovery.Causes(), how) {
 		return nil, api.BadRequest(fmt.Errorf("unknown cause %q; use hung, power-lost or mains-lost", cause))
 	}
-	f, err := pl.PredictFailure(ctx, failed, true)
+	f, err := pl.PredictFailure(ctx, failed, []recovery.Cause{how}, true)
 	if err != nil {
 		return nil, err
 	}
 	return f.Plan(how), nil
 }
 
-// PredictFailure predicts what would happen if these hosts failed now. It contacts no fence device. If recheck is
-// set or some of their VMs are still unchecked, it first asks the other hosts whether they can run those
-// VMs. That is skipped if another prediction was running, or VMs are starting.
-func (pl *Planner) PredictFailure(ctx context.Context, failed []haven.HostID, recheck bool) (f *failover.Failure, err error) {
+// PredictFailure predicts what would happen if these hosts failed now, by each of the causes. It contacts no fence
+// device. If recheck is set or some of their VMs are still unchecked, it first asks the other hosts whether they can
+// run those VMs. That is skipped if another prediction was running, or VMs are starting.
+func (pl *Planner) PredictFailure(ctx context.Context, failed []haven.HostID, causes []recovery.Cause, recheck bool) (f *failover.Failure, err error) {
 	m := pl.awaitFirstReports(ctx)
 	if m == nil {
 		return nil, errNoMaster()
@@ -87,6 +87,10 @@ func (pl *Planner) PredictFailure(ctx context.Context, failed []haven.HostID, re
 	}
 	if slices.Contains(failed, pl.d.Host) {
 		f.Election = pl.electionTime()
+	}
+	f.AddFaults(pl.failureFacts(m, nil, func(id haven.HostID) bool { return slices.Contains(failed, id) }))
+	for _, cause := range causes {
+		f.Plan(cause) // The failure keeps the forecasts, so their cost is charged here.
 	}
 	return f, nil
 }

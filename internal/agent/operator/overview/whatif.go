@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
@@ -35,7 +36,7 @@ func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	resume := api.Pause(ctx)
-	f, err := o.d.Planner.PredictFailure(ctx, []haven.HostID{host}, false)
+	f, err := o.d.Planner.PredictFailure(ctx, []haven.HostID{host}, recovery.Causes(), false)
 	resume()
 	if err != nil {
 		return nil, err
