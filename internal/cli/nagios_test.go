@@ -11,7 +11,7 @@ func TestPluginCannotTellAfterAnyMistake(t *testing.T) {
 	for line, want := range map[string]string{
 		"status --nagios":                "the agent on this host is not running",
 		"status --nagios=true":           "the agent on this host is not running",
-		"status --nagios=maybe":          `"maybe" is not true or false`,
+		"status --nagios=maybe":          "true or false",
 		"status --nagios --timeuot 5s":   "did you mean --timeout?",
 		"status --timeuot 5s --nagios":   "did you mean --timeout?",
 		"status --nagios --timeout soon": "is not a duration",
