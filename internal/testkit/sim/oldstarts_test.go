@@ -29,7 +29,7 @@ func (s diskSite) defineOnMaster() *sim.Host {
 }
 
 func (s diskSite) unprotectVM() {
-	s.wantStart(s.Operate(client.PathVM(string(s.vm))+"/unprotect", client.Act{}), startAllowed)
+	s.wantStart(s.Operate(client.PathVM(string(s.vm))+"/policy", client.VMAct{By: "op", Protect: "no"}), startAllowed)
 	s.Sleep(20 * time.Second)
 }
 
