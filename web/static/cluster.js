@@ -1,28 +1,44 @@
 // The cluster as a whole: room for failures, fencing and Raft.
 
 import { button } from "./actions.js";
-import { value } from "./api.js";
+import { failure, value } from "./api.js";
+import { isOutdated } from "./contact.js";
 import { dim, el, facts, link, section, word } from "./dom.js";
 import { failoverProblems } from "./failover.js";
 import { duration, loading } from "./format.js";
 import { deviceTable } from "./hosts.js";
 import { MEMORY, memoryTiles } from "./memory.js";
+import { NO_FORECAST, outcomeTone } from "./outcome.js";
 import { priorityRank } from "./policy-labels.js";
 import { table } from "./table.js";
 import { age, memory, plural, when } from "./words.js";
 
 // ---- capacity ----
 
-const planPath = (hosts) => "/v1/plan?fail=" + encodeURIComponent(hosts);
+const CAUSES = { hung: "Hangs", "power-lost": "Loses power; its BMC still answers", "mains-lost": "Loses mains power, BMC included" };
+
+/** @typedef {{fail: string, cause: string}} Failure hosts separated by commas, and a key of CAUSES */
+
+/** @type {(query: URLSearchParams) => Failure} */
+const failureOf = (query) => ({ fail: query.get("fail") || "", cause: query.get("cause") || "hung" });
+
+/** @type {(asked: Failure) => string} */
+const planPath = (asked) => "/v1/plan?" + new URLSearchParams(asked);
+
+/** @type {(survives: string) => string} Enough room is not green while something else would keep VMs down. */
+function capacityTone(survives) {
+  if (survives === "yes") return value("/v1/status")?.readiness?.state === "not-ready" ? "warn" : "good";
+  return survives === "no" ? "bad" : "none";
+}
 
 export const capacity = {
   title: "Capacity",
-  needs: (_, query) => ["/v1/capacity", MEMORY, "/v1/hosts", ...(query.get("fail") ? [planPath(query.get("fail"))] : [])],
+  needs: (_, query) => ["/v1/capacity", MEMORY, "/v1/hosts", ...(query.get("fail") ? [planPath(failureOf(query))] : [])],
   render: (_, query) => {
     const c = value("/v1/capacity");
     if (!c) return loading("/v1/capacity");
     return [
-      el("p", { class: "lead" }, el("span", { class: "word " + ({ yes: "good", no: "bad" }[c.survives] || "none") }), c.sentence),
+      el("p", { class: "lead" }, el("span", { class: "word " + capacityTone(c.survives) }), c.sentence),
       memoryTiles(),
       c.cases > 0 && facts(["Failures checked", `${c.tried} of ${c.cases}`], ["Short of capacity", c.lost && plural(c.lost, "case")], ["Tied to one host", c.tied && plural(c.tied, "VM")], ["Without a host now", c.waits && plural(c.waits, "VM")]),
       failoverProblems(c.problems || []),
@@ -31,35 +47,41 @@ export const capacity = {
           (loss.vms || []).map((vm) => vm.name).join(", "), { "no-plan": "They cannot all fit.", plan: "They could fit, but Haven does not find the placement." }[loss.proof] || "Haven found no placement for them."],
         sort: { 2: loss.missing_mib },
       })))),
-      section("What if a host failed now?", choose(query.get("fail")), query.get("fail") && plan(query.get("fail"))),
+      section("What if a host failed now?", choices(failureOf(query)), query.get("fail") && plan(failureOf(query))),
     ];
   },
 };
 
-const choose = (chosen) => el("ul", { class: "choices" }, (value("/v1/hosts") || []).filter((h) => h.role !== "witness").map((h) =>
-  el("li", { "data-key": h.host }, el("a", { href: "#/capacity?fail=" + encodeURIComponent(h.host), "aria-current": chosen === h.host ? "true" : null }, h.host))));
+/** @param {Failure} asked */
+function choices(asked) {
+  /** @type {(field: keyof Failure, key: string, text: string) => HTMLElement} */
+  const choice = (field, key, text) => el("li", { "data-key": key },
+    el("a", { href: "#/capacity?" + new URLSearchParams({ ...asked, [field]: key }), "aria-current": asked[field] === key && "true" }, text));
+  const hypervisors = (value("/v1/hosts") || []).filter((h) => h.role !== "witness");
+  return [
+    el("ul", { class: "choices", "aria-label": "Hosts" }, hypervisors.map((h) => choice("fail", h.host, h.host))),
+    asked.fail && el("ul", { class: "choices causes", "aria-label": "Kinds of failure" }, Object.entries(CAUSES).map(([cause, title]) => choice("cause", cause, title))),
+  ];
+}
 
 /** @param {{to?: string, recovers?: string}} vm */
 function target(vm) {
-  if (vm.recovers === "unknown") return [word("not known yet", "none"), vm.to && ` (${vm.to})`];
+  if (vm.recovers === "unknown") return [word("not certain", "warn"), vm.to && ` (${vm.to})`];
   if (!vm.to) return word("no host", "bad");
   return vm.recovers === "no" ? [word("held", "bad"), `, then ${vm.to}`] : vm.to;
 }
 
-function plan(hosts) {
-  const p = value(planPath(hosts));
-  if (!p) return loading(planPath(hosts));
-  const held = p.vms.filter((vm) => vm.to && vm.recovers === "no").length;
-  const starting = p.vms.length - p.left - held;
+/** @param {Failure} asked */
+function plan(asked) {
+  if (isOutdated()) return el("p", { class: "dim" }, NO_FORECAST);
+  const p = !failure(planPath(asked)) && value(planPath(asked));
+  if (!p) return loading(planPath(asked));
+  const obstacle = p.no_majority || (p.problem && (p.vms[0]?.held_why || p.problem.detail));
   return el("div", { "data-key": "plan" },
-    p.problem && el("p", { class: "note bad" }, `No VM would restart: ${p.vms[0]?.held_why || p.problem.detail}. The plan below assumes that this is fixed.`, p.problem.fix && ` ${p.problem.fix}`),
-    !p.problem && p.no_majority && el("p", { class: "note warn" }, `No VM would restart: ${p.no_majority}. The plan below applies only while the cluster has a master.`),
-    !p.problem && el("p", null, p.vms.length === 0 ? `No protected VM runs on ${p.hosts.join(", ")}.` : `${plural(starting, "VM")} would start elsewhere` + (held ? `, ${held} would be held` : "") + (p.left ? `, and ${p.left} would find no host.` : ".") +
-      ` Confirming that the host is off takes about ${duration(p.off_proved_ms)} after a power loss, or ${duration(p.fenced_ms)} if Haven must power it off.` +
-      (starting > 0 ? ` The restarts take another ${duration(p.all_ms)}.` : "")),
-    !p.cause && (p.unproved || []).length > 0 && el("p", { class: "note warn" }, `No fence device can confirm a power-off of ${p.unproved.join(", ")}. The VMs would wait for the watchdog, if one is armed, or for an operator to confirm it.`),
-    p.vms.length > 0 && table("Where the VMs would go", ["VM", "Priority", "#Memory", "To", "Why", "#Restart time"], p.vms.map((vm) => ({
-      key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), vm.priority, memory(vm.memory_mib), target(vm), [vm.held_why, vm.why, ...(vm.notes || [])].filter(Boolean).join("; "), vm.runs_ms === undefined || vm.recovers === "no" ? "" : duration(vm.runs_ms)],
+    p.summary && el("p", { class: "lead" }, el("span", { class: "word wraps " + outcomeTone(p.outcome) }, p.summary)),
+    obstacle && el("p", { class: "note bad" }, `Cause: ${obstacle}. `, p.problem?.fix && `${p.problem.fix} `, "The hosts below assume that this is fixed."),
+    p.vms.length > 0 && table("Where the VMs would go", ["VM", "Priority", "#Memory", "To", "Why", "#Down for"], p.vms.map((vm) => ({
+      key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), vm.priority, memory(vm.memory_mib), target(vm), [vm.held_why, vm.why, ...(vm.notes || [])].filter(Boolean).join("; "), vm.runs_ms === undefined || vm.recovers !== "yes" ? "" : duration((p.proved_ms || 0) + vm.runs_ms)],
       sort: { 1: priorityRank(vm.priority), 2: vm.memory_mib, 5: vm.runs_ms },
     })), { noun: "VM" }));
 }

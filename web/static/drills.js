@@ -6,19 +6,34 @@ import { dim, el, link, name, part, section, word } from "./dom.js";
 import { addressOf, jobs } from "./drill-jobs.js";
 import { duration, loading, stateWord } from "./format.js";
 import { ageOf, lastRun, whyPast } from "./job.js";
+import { outcomeTone, outcomeWord } from "./outcome.js";
 import { may } from "./session.js";
 import { list, table } from "./table.js";
 import { age, plural } from "./words.js";
+
+/**
+ * @typedef {object} DrillVM
+ * @property {string} vm
+ * @property {string} name
+ * @property {string} [to]
+ * @property {string} [recovered_by]
+ * @property {number} [runs_ms]
+ * @property {boolean} [uncertain]
+ * @property {boolean} [unprotected]
+ * @property {string} [hold]
+ * @property {string} [text]
+ * @property {string[]} [notes]
+ */
 
 /**
  * @typedef {object} Walk
  * @property {string} cause
  * @property {string} [title]
  * @property {string} [summary]
+ * @property {string} [outcome]
+ * @property {string} [fix]
  * @property {{after_ms: number, what: string, text?: string}[]} steps
- * @property {{vm: string, name: string, to?: string, recovered_by?: string, runs_ms?: number, hold?: string, text?: string, notes?: string[]}[]} vms
- * @property {string[]} [held]
- * @property {number} total_ms
+ * @property {DrillVM[]} vms
  */
 
 /**
@@ -30,8 +45,12 @@ import { age, plural } from "./words.js";
 
 /** @typedef {{host: string, role: string, verdict: string, vms: number}} Host */
 
-/** @type {(walk: Walk) => boolean} */
-const recovers = (walk) => !walk.held?.length && (walk.vms || []).every((vm) => vm.to || vm.recovered_by);
+/** @type {(vm: DrillVM) => unknown} where the VM would restart, or else why not */
+function destination(vm) {
+  if (vm.to) return vm.to;
+  if (vm.recovered_by) return `a host chosen by ${vm.recovered_by}`;
+  return [vm.uncertain ? word("not certain", "warn") : word("not restarted", vm.unprotected ? "none" : "bad"), " ", vm.text || vm.hold];
+}
 
 /**
  * @param {Walk} walk
@@ -40,13 +59,14 @@ const recovers = (walk) => !walk.held?.length && (walk.vms || []).every((vm) => 
 function walkCard(walk) {
   const title = walk.title || walk.cause;
   const vms = walk.vms || [];
-  return el("article", { class: "incident " + (recovers(walk) ? "good" : "bad"), "aria-label": title, "data-key": walk.cause },
+  return el("article", { class: "incident " + outcomeTone(walk.outcome), "aria-label": title, "data-key": walk.cause },
     el("h4", null, title),
-    el("p", { class: "lead" }, word(walk.summary || (recovers(walk) ? `All VMs restart in about ${duration(walk.total_ms)}.` : (walk.held || []).join("; ") || "Some VMs do not restart."), recovers(walk) ? "good" : "bad")),
+    el("p", { class: "lead" }, word(walk.summary, outcomeTone(walk.outcome))),
+    walk.fix && el("p", { "data-key": "fix" }, walk.fix),
     vms.length > 0 && table(`VMs: ${title}`, ["VM", "Restarts on", "#Down for"], vms.map((vm) => ({
       key: vm.vm, sort: { 2: vm.runs_ms },
       cells: [link("vms/" + vm.vm, vm.name),
-        [vm.to || (vm.recovered_by ? `a host chosen by ${vm.recovered_by}` : [word("not restarted", "bad"), " ", vm.text || vm.hold]), (vm.notes || []).map((text) => el("div", { class: "hint" }, text))],
+        [destination(vm), (vm.notes || []).map((text) => el("div", { class: "hint" }, text))],
         vm.runs_ms ? duration(vm.runs_ms) : ""],
     })), { noun: "VM", pageSize: 10 }),
     el("details", { "data-key": "steps" }, el("summary", null, "Step by step"),
@@ -94,8 +114,8 @@ function latest({ host }) {
   const job = jobs.get(host);
   if (!job) return "";
   if (job.running) return word("running", "busy");
-  const verdict = !job.result ? word("did not run", "warn") : job.result.walks.every(recovers) ? word("protected VMs would restart", "good") : word("VMs would stay down", "bad");
-  return [el("span", { class: whyPast(job) ? "past" : null }, link(addressOf(host), verdict)), el("div", null, dim(ageOf(job), ". ", whyPast(job)))];
+  const outcomes = job.result?.walks.map((walk) => el("div", null, outcomeWord(walk.outcome), " ", dim(`(${walk.title || walk.cause})`)));
+  return [el("div", { class: whyPast(job) ? "past" : null }, outcomes || word("did not run", "warn")), el("div", null, link(addressOf(host), ageOf(job)), " ", dim(whyPast(job)))];
 }
 
 export const drills = {

@@ -123,9 +123,10 @@ function tile(vm, host, drawing) {
   const from = (vm.from !== host.host && vm.from) || "";
   const named = !drawing.dense || found || !isQuiet(vm) || from !== "" || stranded;
   const fault = faultOf(vm);
-  const note = stranded ? "would stay down" : fault && state === "running" ? fault : tileNote({ ...vm, state }, from);
+  const [fate, fateTone] = planned?.uncertain ? ["may stay down", "warn"] : ["would stay down", "bad"];
+  const note = stranded ? fate : fault && state === "running" ? fault : tileNote({ ...vm, state }, from);
   const obvious = !stranded && host.state !== "up" && (vm.state === "down" || vm.state === "unknown"); // The card says so for all its VMs.
-  const classes = ["vm", "is-" + (stranded || fault ? "bad" : VM_TONES[state] || "none"), !named && "dot", vm.unprotected && "unprotected", found && "found", from && "moved"];
+  const classes = ["vm", "is-" + (stranded ? fateTone : fault ? "bad" : VM_TONES[state] || "none"), !named && "dot", vm.unprotected && "unprotected", found && "found", from && "moved"];
   return el("a", {
     class: classes.filter(Boolean).join(" "), href: "#/vms/" + encodeURIComponent(vm.vm), tabindex: "-1", "data-key": vm.vm, "data-state": vm.state, "aria-hidden": !named && "true",
     title: [vm.name, state, memory(vm.memory_mib), vm.unprotected && "not protected", vm.manager && `managed by ${vm.manager}`, vm.why, vm.storage_problem || vm.network_problem || vm.guest?.detail].filter(Boolean).join(", "),

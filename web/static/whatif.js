@@ -2,8 +2,10 @@
 // What would happen if one host failed now.
 
 import { failure, read, value } from "./api.js";
-import { el, link, word } from "./dom.js";
+import { isOutdated } from "./contact.js";
+import { el, link } from "./dom.js";
 import { mapAddress } from "./map-model.js";
+import { NO_FORECAST, outcomeWord } from "./outcome.js";
 import { age, plural } from "./words.js";
 
 /**
@@ -14,7 +16,8 @@ import { age, plural } from "./words.js";
  * @property {string} [to]
  * @property {string} [recovered_by] the cloud manager that would choose its host
  * @property {number} [runs_ms]
- * @property {string} [why] why it would not restart
+ * @property {boolean} [uncertain] set if it is not known whether it would restart
+ * @property {string} [why] why it would not restart, or might not
  * @property {string[]} [notes]
  */
 
@@ -22,7 +25,7 @@ import { age, plural } from "./words.js";
  * @typedef {object} Case
  * @property {string} cause
  * @property {string} title
- * @property {string} outcome recovers, partial, blocked or nothing-to-do
+ * @property {string} outcome recovers, unknown, partial, blocked or nothing-to-do
  * @property {string} summary
  * @property {string} [proof_text]
  * @property {number} [proved_ms]
@@ -38,9 +41,6 @@ const FRESH_MS = 30000;
 /** A master that is busy is asked again this soon. */
 const RETRY_MS = 4000;
 
-/** @type {Object<string, [string, string]>} */
-const OUTCOMES = { recovers: ["All restart", "good"], partial: ["Some restart", "warn"], blocked: ["None restart", "bad"], "nothing-to-do": ["Nothing to do", "none"] };
-
 const asked = { state: "", at: 0, busy: false };
 
 /** @type {(host: string) => string} */
@@ -52,6 +52,7 @@ const pathOf = (host) => `/v1/hosts/${encodeURIComponent(host)}/what-if`;
  * @returns {WhatIf | undefined} the latest answer; the page is redrawn when a newer one arrives
  */
 export function whatIf(host, map) {
+  if (isOutdated()) return undefined;
   const status = value("/v1/status");
   const state = JSON.stringify([host, status.armed, status.readiness?.summary, map.hosts.map((h) => [h.state, h.maintenance, h.no_new_vms, h.vms?.length])]);
   const keep = failure(pathOf(host))?.status === 503 ? RETRY_MS : FRESH_MS;
@@ -81,9 +82,9 @@ export function whatIfSection(host, answer, query) {
   const error = failure(pathOf(host));
   const chosen = answer && chosenCase(answer, query);
   return el("div", { id: "what-if", "data-key": "what-if" }, el("h4", null, `What if ${host} failed now?`),
-    !chosen ? el("p", { class: "dim" }, error ? `Haven cannot tell: ${error.message}` : "Loading …") : [
+    !chosen ? el("p", { class: "dim" }, isOutdated() ? NO_FORECAST : error ? `Haven cannot tell: ${error.message}` : "Loading …") : [
       el("ul", { class: "cases", "aria-label": "Kinds of failure" }, answer.cases.map((c) => el("li", { "data-key": c.cause },
-        el("a", { href: mapAddress(query, { case: c.cause }), "aria-current": c === chosen && "true" }, el("span", null, c.title), " ", word(...(OUTCOMES[c.outcome] || [c.outcome, "none"])))))),
+        el("a", { href: mapAddress(query, { case: c.cause }), "aria-current": c === chosen && "true" }, el("span", null, c.title), " ", outcomeWord(c.outcome))))),
       caseDetails(chosen, answer),
     ]);
 }
@@ -95,7 +96,8 @@ export function whatIfSection(host, answer, query) {
  */
 function caseDetails(c, answer) {
   const restart = (c.vms || []).filter((vm) => vm.to || vm.recovered_by);
-  const stay = (c.vms || []).filter((vm) => !restart.includes(vm));
+  const uncertain = (c.vms || []).filter((vm) => vm.uncertain);
+  const stay = (c.vms || []).filter((vm) => !restart.includes(vm) && !vm.uncertain);
   const times = [
     answer.election_ms && `A new master is elected after about ${about(answer.election_ms)}.`,
     c.proved_ms && `Haven has the proof after about ${about(c.proved_ms)}.`,
@@ -107,6 +109,7 @@ function caseDetails(c, answer) {
     el("dl", null, [["Proof", c.proof_text], ["Time", times], ["Fix", c.fix]].filter(([, text]) => text)
       .map(([name, text]) => el("div", { "data-key": name }, el("dt", null, name), el("dd", null, text)))),
     vmList("stay", `${plural(stay.length, "VM")} would stay down`, stay, (vm) => el("span", { class: "why" }, vm.why)),
+    vmList("uncertain", `${plural(uncertain.length, "VM")} may stay down`, uncertain, (vm) => el("span", { class: "why" }, vm.why)),
     vmList("restart", `${plural(restart.length, "VM")} would restart`, restart, (vm) => [
       el("span", null, vm.to ? ["on ", el("b", null, vm.to)] : `by ${vm.recovered_by}`, vm.runs_ms && el("span", { class: "dim" }, ` after ${about(vm.runs_ms)}`)),
       vm.notes && el("span", { class: "why" }, vm.notes.join(" ")),

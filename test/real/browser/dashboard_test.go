@@ -125,6 +125,13 @@ func startBrowser(t testing.TB) context.Context {
 
 func (s *suite) startCluster(t *testing.T) {
 	t.Helper()
+	s.startHosts(t, 3)
+}
+
+// startHosts starts a cluster with the VMs on its first three hosts. edits are pairs of old and new text for its
+// configuration.
+func (s *suite) startHosts(t *testing.T, hosts int, edits ...string) {
+	t.Helper()
 	dir := t.TempDir()
 	s.program = filepath.Join(dir, "fence-pdu")
 	logs, err := os.Create(filepath.Join(dir, "agents.log"))
@@ -132,13 +139,13 @@ func (s *suite) startCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.cluster, err = minicluster.New(minicluster.Options{
-		Hosts: 3, Dir: dir, StoreChild: []string{"/proc/self/exe", storeChild}, Net: [2]byte{91, byte(os.Getpid())}, MemoryMiB: 16384,
+		Hosts: hosts, Dir: dir, StoreChild: []string{"/proc/self/exe", storeChild}, Net: [2]byte{91, byte(os.Getpid())}, MemoryMiB: 16384,
 		OnEvent: func(world.Event) {},
 		Secrets: &minicluster.Secrets{BMC: bmcPassword, Gossip: []byte(strings.Repeat("k", 32)), Launcher: []string{"/proc/self/exe", fenceLauncher}},
 		// A browser beside it keeps the machine busy: nothing here is about speed.
 		Config: func(yaml string) string {
-			return strings.NewReplacer("detection: {", "detection: {profile: calm, ", "  action: off\n", "  action: off\n  verify_timeout: 40s\n").Replace(yaml) +
-				"allowed_programs: [" + s.program + "]\n"
+			yaml = strings.NewReplacer("detection: {", "detection: {profile: calm, ", "  action: off\n", "  action: off\n  verify_timeout: 40s\n").Replace(yaml)
+			return strings.NewReplacer(edits...).Replace(yaml) + "allowed_programs: [" + s.program + "]\n"
 		},
 		Log: func(host haven.HostID) *slog.Logger {
 			return slog.New(slog.NewTextHandler(logs, nil)).With("self", host)

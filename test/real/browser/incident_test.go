@@ -197,7 +197,7 @@ func (s *suite) drill(t *testing.T) {
 	p.press(fmt.Sprintf(`[data-do="drill"][data-host=%q]`, st.Master))
 	p.until("both failures would be recovered", has(2, ".side-by-side .incident.good"))
 	p.until("each lists the VMs", has(2*len(its), ".side-by-side tbody tr"))
-	p.until("the host's row has the result", says(fmt.Sprintf(`[aria-label="Hosts to drill"] tr[data-key=%q]`, st.Master), "protected VMs would restart"))
+	p.until("the host's row has the result", says(fmt.Sprintf(`[aria-label="Hosts to drill"] tr[data-key=%q]`, st.Master), "All restart (Hangs)"))
 	p.press(".side-by-side summary")
 	p.look("drill")
 	if now := s.on(st.Master); len(now) != len(its) {

@@ -28,7 +28,7 @@ func (s *suite) pages(t *testing.T) {
 		{"#/drills", "Drills", "Run a drill"},
 		{"#/stores", "Storage", "Working on 3 of 3 hosts. A write typically takes"},
 		{"#/capacity", "Capacity", "if any 1 host failed"},
-		{"#/capacity?fail=" + host, "Capacity", "would start elsewhere"},
+		{"#/capacity?fail=" + host, "Capacity", "hung now, both protected VMs would restart"},
 		{"#/fencing", "Fencing", "passed"},
 		{"#/raft", "Internals", "leader"},
 		{"#/roll", "Rolling update", "one host at a time"},

@@ -49,7 +49,7 @@ func (s *suite) ageOfResults(t *testing.T) {
 	p.until("the checks have an age", matches(checks, `Run \d+ s ago`))
 	p.view("#/drills", "Drills")
 	p.press(fmt.Sprintf(`[data-do="drill"][data-host=%q]`, host))
-	p.until("the drill has a colour and an age", matches(row, `would restart \d+ s ago`)+" && !"+isGrey(row+" .good"))
+	p.until("the drill has a colour and an age", matches(row, `All restart .* \d+ s ago`)+" && !"+isGrey(row+" .good"))
 	p.picture("drill just run")
 
 	s.post(t, "/v1/disarm", client.Act{Reason: "a test"}, nil)
@@ -214,10 +214,10 @@ func (s *suite) oldDrill(t *testing.T) {
 	const result = `[data-label="Result"]:has(a)`
 	p, api := s.openMock(t, healthyMap(1, 3, 1))
 	api.set("/v1/hosts", []client.Host{{Host: "kvm-001", Verdict: haven.VerdictHealthy}})
-	api.set("/v1/drill", client.Drill{Host: "kvm-001", Asked: []client.DrillProbe{}, Walks: []client.DrillWalk{{Cause: "hung", Held: []string{"disarmed"}}}})
+	api.set("/v1/drill", client.Drill{Host: "kvm-001", Asked: []client.DrillProbe{}, Walks: []client.DrillWalk{{Cause: "hung", Outcome: client.OutcomeBlocked}}})
 	p.view("#/drills", "Drills")
 	p.press(`[data-do="drill"]`)
 	p.until("it is red", says(result, "s ago")+" && "+has(1, result+" .bad")+" && !"+isGrey(result+" .bad"))
 	eval[chromedp.Void](p, `import("./drill-jobs.js").then(({ jobs }) => { jobs.get("kvm-001").at -= 6 * 60000; })`)
-	p.until("it is grey", matches(result, `6 min \d+ s ago. It may be out of date.`)+" && "+isGrey(result+" .bad"))
+	p.until("it is grey", matches(result, `6 min \d+ s ago It may be out of date.`)+" && "+isGrey(result+" .bad"))
 }

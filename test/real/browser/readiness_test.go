@@ -22,7 +22,7 @@ func (s *suite) oneAnswer(t *testing.T) {
 	p.look("vm not ready")
 	p.view("#/capacity?fail="+string(s.cluster.World.RunsOn(vmID(0))[0]), "Capacity")
 	const plan = `[data-key="plan"]`
-	p.until("so does the plan", says(plan, "No VM would restart: recovery is disarmed")+" && !("+says(plan, "would start")+")")
+	p.until("so does the plan", says(plan+" .lead .bad", "would stay down")+" && "+says(plan, "Cause: recovery is disarmed")+" && !"+says(plan, "would restart"))
 	p.picture("plan while disarmed")
 	s.post(t, "/v1/arm", client.Act{}, nil)
 	s.whole(t)

@@ -30,6 +30,7 @@ func TestViews(t *testing.T) {
 		{"rendered text", (*suite).renderedText},
 		{"not green", (*suite).notGreen},
 		{"failed drill", (*suite).failedDrill},
+		{"uncertain forecast", (*suite).uncertainForecast},
 		{"old drill", (*suite).oldDrill},
 		{"age of a state", (*suite).ageOfState},
 		{"long incident", (*suite).longIncident},
@@ -162,12 +163,15 @@ func (s *suite) failedDrill(t *testing.T) {
 	p.until("the error is shown", says("#drill", "The drill did not run: 404"))
 	api.set("/v1/drill", client.Drill{
 		Host: "kvm-001", Asked: []client.DrillProbe{{What: "power", Of: "bmc", Answer: "The BMC refuses the password."}},
-		Walks: []client.DrillWalk{{Cause: "hung", VMs: []client.DrillVM{{VM: "1", Name: "web", To: "kvm-002"}, {VM: "2", Name: "db", Hold: "No host has room."}}}},
+		Walks: []client.DrillWalk{{
+			Cause: "hung", Title: "Hangs", Outcome: client.OutcomePartial, Summary: "If kvm-001 hung now, 1 VM would stay down.",
+			VMs: []client.DrillVM{{VM: "1", Name: "web", To: "kvm-002"}, {VM: "2", Name: "db", Hold: "No host has room."}},
+		}},
 	})
 	p.press(`[data-do="drill"]`)
-	p.until("the VM that stays down is shown", says(`.incident.bad tr[data-key="2"]`, "not restarted No host has room."))
+	p.until("the VM that stays down is shown", says(`.incident.warn tr[data-key="2"]`, "not restarted No host has room."))
 	p.until("the failed check is in sight", says(`[aria-label="Checks that failed"]`, "refuses the password"))
-	p.until("the row has the result", says(`[aria-label="Hosts to drill"]`, "VMs would stay down"))
+	p.until("the row has the result", says(`[aria-label="Hosts to drill"]`, "Some stay down (Hangs)"))
 }
 
 // longIncident keeps seconds readable beside a wait of hours, and the VM that is down in sight.
