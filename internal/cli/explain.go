@@ -32,7 +32,7 @@ same name, use the UUID.
 attempts, each VM's restart and the time line with its evidence. Times count
 from the first suspicion, by the master's clock. For a host, they are the
 present evidence and the latest changes of its verdict. --wide then adds
-each observation as it was recorded.`,
+each observation as it was recorded. For a VM, they include all its outages.`,
 		Example: "  haven explain kvm-03\n  haven explain web-1\n  haven explain 1122-045449-kvm-03 --verbose",
 	}
 	to := a.addTargetFlags(cmd)
@@ -109,7 +109,8 @@ func explainAs[T any](e explainer, path string, show func(T) error) error {
 	return nil
 }
 
-func (e explainer) show(s client.Summary, details func()) {
+// show prints a summary, or with --verbose the details. outages is a line about those of a VM, or empty.
+func (e explainer) show(s client.Summary, outages string, details func()) {
 	if e.verbose {
 		details()
 		return
@@ -118,11 +119,19 @@ func (e explainer) show(s client.Summary, details func()) {
 	for len(guests) > guestLines {
 		guests = dropLine(guests)
 	}
-	if s.Guests == "" {
-		e.a.showSummary(s, explainLines-1)
-	} else {
-		e.a.showSummary(s, explainLines-1-len(guests))
+	room := explainLines - 1
+	if s.Guests != "" {
+		room -= len(guests)
+	}
+	if outages != "" {
+		room -= len(e.a.fieldLines(outages))
+	}
+	e.a.showSummary(s, room)
+	if s.Guests != "" {
 		e.a.printField("Guests", strings.Join(guests, " "))
+	}
+	if outages != "" {
+		e.a.printField("Outages", outages)
 	}
 	if s.Incident != "" && string(s.Incident) != e.name {
 		e.a.printField("Details", fmt.Sprintf("add --verbose, or see incident %s", s.Incident))
@@ -133,7 +142,7 @@ func (e explainer) show(s client.Summary, details func()) {
 
 func (e explainer) incident() error {
 	return explainAs(e, "/v1/incidents/"+url.PathEscape(e.name), func(in client.Incident) error {
-		e.show(in.Summary, func() { e.a.showIncident(in) })
+		e.show(in.Summary, "", func() { e.a.showIncident(in) })
 		return nil
 	})
 }
@@ -144,7 +153,7 @@ func (e explainer) host() error {
 		if !found {
 			return cmp.Or(err, haven.ErrNotFound)
 		}
-		e.show(h.Summary, func() {
+		e.show(h.Summary, "", func() {
 			names := vmNames(func() []client.VMName { return listOf[client.VMName](e.s, pathVMNames) })
 			e.a.showHost(h, names)
 			e.a.showDecisions(decisions, names)
@@ -158,11 +167,18 @@ func (e explainer) vm() error {
 		if v.Verification != nil {
 			v.Summary.Guests = v.Verification.Sentence() + "."
 		}
-		e.show(v.Summary, func() {
+		outages := ""
+		if v.Downtime != nil {
+			outages = e.a.outagesLine(v.Downtime)
+		}
+		e.show(v.Summary, outages, func() {
 			e.a.showSummary(v.Summary, 0)
 			e.a.printf("\n")
 			v.Incident = cmp.Or(v.Incident, v.Summary.Incident)
 			e.a.showVMFields(v.VM)
+			if v.Downtime != nil {
+				e.a.showOutages(v.Downtime.Outages)
+			}
 		})
 		return nil
 	})

@@ -21,7 +21,7 @@ func TestExplainFitsTenLines(t *testing.T) {
 	long := strings.Repeat("a-virtual-machine-with-a-long-name, ", 20)
 	next := "Check that kvm-03 is really off, or unplug it: confirming a running host corrupts its VMs' disks. Then run:"
 	out := printed(func(a *app) {
-		explainer{a: a}.show(client.Summary{Title: "t", Happened: long, Affected: long + "\x1b[31m", Next: next, Command: "haven fence confirm kvm-03"}, nil)
+		explainer{a: a}.show(client.Summary{Title: "t", Happened: long, Affected: long + "\x1b[31m", Next: next, Command: "haven fence confirm kvm-03"}, "2, 9 s in total", nil)
 	})
 	if strings.Count(out, "\n") != explainLines || strings.Count(out, "…") != 2 || !strings.Contains(strings.Join(strings.Fields(out), " "), next+" haven fence") {
 		t.Errorf("got\n%s", out)

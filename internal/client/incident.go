@@ -14,6 +14,8 @@ type Incident struct {
 	Step    haven.Step       `json:"step"`
 	Verdict haven.Verdict    `json:"verdict"`
 	Hold    haven.Hold       `json:"hold,omitzero"`
+	// Cause is the first verdict that said what is wrong. Verdict is the latest.
+	Cause haven.Verdict `json:"cause,omitempty"`
 	// SuspectedAt is when the host first stopped responding, and OpenedAt when the incident was opened.
 	// Both are by the master's clock.
 	SuspectedAt time.Time `json:"suspected_at,omitzero"`
@@ -97,9 +99,11 @@ type IncidentVM struct {
 	Explanation string            `json:"explanation,omitempty"`
 	// Manager is set for a cloud manager's guest. Phase is then its result, or waiting or recovering.
 	Manager haven.Manager `json:"manager,omitempty"`
-	// DownSince is the VM's last sign of life. If AtLeast is set, the true time is unknown and may be earlier.
+	// DownSince, DownBy, AtLeast and NoMaster are as From and the same fields in [Outage].
 	DownSince time.Time `json:"down_since,omitzero"`
+	DownBy    time.Time `json:"down_by,omitzero"`
 	AtLeast   bool      `json:"at_least,omitempty"`
+	NoMaster  bool      `json:"no_master,omitempty"`
 	// AwaitsProof is set while the VM cannot restart because its host is not confirmed off.
 	AwaitsProof bool `json:"awaits_proof,omitempty"`
 	// Crashes counts the VM's unexpected stops since the incident began, during the incident's first hour.

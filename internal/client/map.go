@@ -1,10 +1,6 @@
 package client
 
-import (
-	"time"
-
-	"github.com/haven-ha/haven"
-)
+import "github.com/haven-ha/haven"
 
 // PathMap is where the whole cluster is read in one compact answer.
 const PathMap = "/v1/map"
@@ -134,40 +130,4 @@ type StoreHost struct {
 	// ReadMicros and WriteMicros are how long its latest read and write took; 0 when that is not known.
 	ReadMicros  int64 `json:"read_us,omitempty"`
 	WriteMicros int64 `json:"write_us,omitempty"`
-}
-
-// PathDowntime is where the outages of VMs are read.
-const PathDowntime = "/v1/downtime"
-
-// Downtime is the recent outages of protected VMs.
-type Downtime struct {
-	// Note says what the history does not cover.
-	Note string `json:"note"`
-	// VMs are those that had an outage, sorted by name.
-	VMs []VMDowntime `json:"vms"`
-}
-
-// VMDowntime is the history of one VM.
-type VMDowntime struct {
-	VM      haven.VMID `json:"vm"`
-	Name    string     `json:"name"`
-	Total   Millis     `json:"total_ms"`
-	AtLeast bool       `json:"at_least,omitempty"` // Total is a lower bound
-	Down    bool       `json:"down,omitempty"`     // now
-	Outages []Outage   `json:"outages"`            // newest first
-}
-
-// Outage is one period in which a VM did not run.
-type Outage struct {
-	From     time.Time `json:"from"`
-	Until    time.Time `json:"until,omitzero"` // zero while it lasts
-	Duration Millis    `json:"duration_ms"`
-	// AtLeast is set if the VM's last sign of life is unknown, so that Duration is a lower bound.
-	AtLeast  bool             `json:"at_least,omitempty"`
-	Host     haven.HostID     `json:"host"`
-	To       haven.HostID     `json:"to,omitempty"` // where it ran again
-	Incident haven.IncidentID `json:"incident,omitempty"`
-	// Cause is host-failed, host-rebooted, vm-stopped, remediation or maintenance.
-	Cause string `json:"cause"`
-	Text  string `json:"text"`
 }

@@ -36,6 +36,8 @@ type VMDetail struct {
 	Problems []string `json:"problems,omitempty"`
 	// Summary describes its state.
 	Summary Summary `json:"summary,omitzero"`
+	// Downtime has all its recorded outages, if there are any.
+	Downtime *VMDowntime `json:"downtime,omitempty"`
 }
 
 // VMOverride holds the operators' overrides for a VM, and who last changed them.

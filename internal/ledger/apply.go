@@ -50,6 +50,7 @@ func (c Found) apply(s *State, _ Position) error {
 		h.Lease = h.Lease.afterRestore()
 		s.invalidateProofs(h)
 	}
+	s.restartCompleteRecords(c.At)
 	first := FirstEpoch(c.Generation)
 	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, first)
 	for _, vm := range s.VMs {
@@ -177,6 +178,7 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 // running there, so that they may be started elsewhere. It returns the IDs of the protected ones, sorted.
 func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incident haven.IncidentID) []haven.VMID {
 	s.recordStopped(host, boot, why.At, incident)
+	s.beginRecordedOutages(why, incident)
 	var ids []haven.VMID
 	for id, vm := range s.VMs { // The order does not matter: the VMs are independent.
 		if vm.Owner != host || vm.OwnerBoot != boot || vm.Phase == PhaseFreed {

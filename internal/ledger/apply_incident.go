@@ -36,10 +36,19 @@ func (c OpenIncident) apply(s *State, _ Position) error {
 	if s.Level >= failuresLevel {
 		in.Due = DueBoth
 	}
+	s.noteCause(in)
 	s.Incidents[c.ID] = in
 	h.Incident = c.ID
 	s.addTimelineEntry(in, c.Entry)
 	return nil
+}
+
+// noteCause keeps an incident's verdict as its cause, if it is the first conclusive one.
+func (s *State) noteCause(in *Incident) {
+	conclusive := in.Verdict != haven.VerdictSuspect && in.Verdict != haven.VerdictUnknown
+	if s.Level >= OutageRangeLevel && in.Cause == "" && conclusive {
+		in.Cause = in.Verdict
+	}
 }
 
 var stepOrder = []haven.Step{
@@ -119,6 +128,7 @@ func (c NoteIncident) apply(s *State, _ Position) error {
 	}
 	if c.Verdict != "" {
 		in.Verdict = c.Verdict
+		s.noteCause(in)
 	}
 	if c.Hold != nil {
 		s.setHold(in, *c.Hold, c.Entry)

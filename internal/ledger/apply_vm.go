@@ -45,6 +45,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 			s.VMs[c.VM].Desired = DesiredStopped
 		}
 		s.takeOverRecorded(s.VMs[c.VM])
+		s.beginCompleteRecord(s.VMs[c.VM], c.At)
 		s.keepOverride(c.VM)
 		s.recordFactsRead(s.VMs[c.VM])
 		s.recordDefinitionFetched(s.VMs[c.VM])
@@ -54,7 +55,10 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 		return reject("VM %s is not owned by host %s in boot %s", c.VM, c.Host, c.Boot)
 	}
 	c.copyDefinitionTo(vm)
-	vm.Unprotected = vm.Unprotected && c.Unprotected
+	if vm.Unprotected && !c.Unprotected {
+		vm.Unprotected = false
+		s.beginCompleteRecord(vm, c.At)
+	}
 	s.recordFactsRead(vm)
 	s.recordDefinitionFetched(vm)
 	if s.CanProtectAgain(vm) { // its host has handed autostart over to Haven

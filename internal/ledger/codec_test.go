@@ -29,7 +29,7 @@ func everyCommand() []Command {
 		RegisterHost{
 			Host: "a", Role: haven.RoleHypervisor, Address: "10.0.0.1:7947", Boot: "a1", State: "sa", Incarnation: 1, UUID: "u", Version: "v1", Level: 1, At: stamp,
 		},
-		UpdateOutage{VM: vm1, Noticed: stamp, From: stamp, Dated: true, Until: stamp, Due: DueEnd},
+		UpdateOutage{VM: vm1, Noticed: stamp, From: stamp, Dated: true, LastRan: stamp, NoMaster: true, Until: stamp, Due: DueEnd},
 		RecordClusterOutage{ClusterOutage{ID: "o1", From: stamp, BackAt: stamp, By: "b", ClosedAt: stamp, Boots: []HostBoot{{"a", "a1"}}, Due: DueBoth}},
 		RecordSent{Incident: "o1", Due: DueEnd, Alarms: []SentAlarm{{"action-required/a", stamp}}},
 		RequestTrust{Host: "b", Request: TrustRequest{By: "op", GUID: "g"}, Reason: "why", At: stamp},

@@ -88,6 +88,8 @@ type ReportedVM struct {
 	Facts haven.VMFacts `json:"facts,omitzero"`
 	// Autostart is libvirt's flag, as it was before Haven took it over, if Haven has.
 	Autostart bool `json:"autostart,omitempty"`
+	// At is the master's time. It dates only the record of outages.
+	At time.Time `json:"at,omitzero" level:"8"`
 }
 
 // ProtectVM protects a VM, or records its changed definition. The host must be its owner.

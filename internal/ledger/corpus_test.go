@@ -177,7 +177,7 @@ func writeCorpus(t *testing.T) {
 	files := 0
 	scripted := [][]happened{revisionHistory(), scriptedHistory(), powerEventsHistory(), leaseHistory(), arrivalHistory(), evidenceHistory()}
 	scripted = append(scripted, nfsLookupHistory(), handStartHistory(), plannedWorkHistory(), unreportedStartHistory())
-	scripted = append(scripted, recordedHistory(), verificationHistory(), deletionHistory())
+	scripted = append(scripted, recordedHistory(), verificationHistory(), deletionHistory(), outageHistory())
 	for seed := -len(scripted); seed < 3000 && (seed < 0 || len(missing) > 0); seed++ {
 		var history []happened
 		if seed < 0 {

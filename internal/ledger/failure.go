@@ -59,6 +59,10 @@ type UpdateOutage struct {
 	// From and Dated replace those of an outage that is not dated yet, unless From is zero.
 	From  time.Time `json:"from,omitzero"`
 	Dated bool      `json:"dated,omitempty"`
+	// LastRan is replaced together with From.
+	LastRan time.Time `json:"last_ran,omitzero" level:"8"`
+	// NoMaster sets the outage's flag, and never clears it.
+	NoMaster bool `json:"no_master,omitempty" level:"8"`
 	// Until moves the end of an outage to an earlier time, unless it is zero.
 	Until time.Time `json:"until,omitzero"`
 	Due   Due       `json:"due"`
@@ -84,7 +88,7 @@ func (RecordClusterOutage) since() int   { return failuresLevel }
 func (RecordSent) since() int            { return failuresLevel }
 
 func (c UpdateOutage) apply(s *State, _ Position) error {
-	vm := s.VMs[c.VM]
+	vm := s.RecordOf(c.VM)
 	if vm == nil {
 		return nil
 	}
@@ -94,8 +98,11 @@ func (c UpdateOutage) apply(s *State, _ Position) error {
 		if o.Boot == "" || !o.Noticed.Equal(c.Noticed) {
 			continue
 		}
-		if o.Due = min(o.Due, c.Due); !o.Dated && !c.From.IsZero() {
-			o.From, o.Dated = c.From, c.Dated
+		o.Due = min(o.Due, c.Due)
+		o.NoMaster = o.NoMaster || c.NoMaster
+		if !o.Dated && !c.From.IsZero() {
+			o.LastRan, o.From = c.LastRan, c.From
+			o.Dated = c.Dated
 		}
 		if c.Until.After(o.From) && c.Until.Before(o.Until) {
 			o.Until = c.Until

@@ -50,7 +50,11 @@ func (c RaiseLevel) apply(s *State, _ Position) error {
 			return reject("host %s understands the ledger up to level %d, not %d", id, h.Level, c.Level)
 		}
 	}
+	hadRanges := s.Level >= OutageRangeLevel
 	s.raiseTo(c.Level)
+	if !hadRanges {
+		s.restartCompleteRecords(c.At)
+	}
 	return nil
 }
 

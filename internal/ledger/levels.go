@@ -197,6 +197,10 @@ const (
 	// NFSLookupLevel is the level from which the ledger records which voters have found a host's NFS client.
 	NFSLookupLevel = 8
 
+	// OutageRangeLevel is the level from which an outage has two beginnings, unprotected VMs have outages too, and an
+	// incident keeps its cause.
+	OutageRangeLevel = 8
+
 	// PulledPlugLevel is the level from which every agent knows the setting fencing.pulled_plug. Below it an upgrade is
 	// under way, and an operator cannot accept a pulled plug yet.
 	PulledPlugLevel = 8

@@ -44,6 +44,7 @@ func TestFailedAt(t *testing.T) {
 	}{
 		"failed from the start": {[]haven.Verdict{haven.VerdictFailed}, time.Time{}},
 		"agent down at first":   {[]haven.Verdict{haven.VerdictAgentDown, haven.VerdictFailed}, at(10)},
+		"writes were seen late": {[]haven.Verdict{haven.VerdictUnreachable, haven.VerdictFailed}, time.Time{}},
 		"life after the proof":  {[]haven.Verdict{haven.VerdictAgentDown, haven.VerdictFailed, haven.VerdictStorageLost}, at(10)},
 	} {
 		s := New("lab")
@@ -64,14 +65,21 @@ func TestOutagesAreBounded(t *testing.T) {
 		t.Fatalf("below level %d: %+v", outagesLevel, vm.Outages)
 	}
 	s.Level = outagesLevel
-	for range MaxOutages + 3 {
+	for range formerMaxOutages + 3 {
 		now = now.Add(time.Hour)
 		s.beginOutage(vm, Freed{By: FreedByGone, Host: "a", At: now}, "")
 		vm.endOutage("b", now.Add(time.Second))
 		vm.endOutage("c", now.Add(time.Minute)) // a later migration
 	}
-	if last := vm.Outages[len(vm.Outages)-1]; len(vm.Outages) != MaxOutages || last.To != "b" || !last.Until.Equal(now.Add(time.Second)) {
+	if last := vm.Outages[len(vm.Outages)-1]; len(vm.Outages) != formerMaxOutages || last.To != "b" || !last.Until.Equal(now.Add(time.Second)) {
 		t.Errorf("%d outages, the last %+v", len(vm.Outages), last)
+	}
+	s.Level = OutageRangeLevel
+	for range MaxOutages {
+		s.beginOutage(vm, Freed{By: FreedByGone, Host: "a", At: now}, "")
+	}
+	if len(vm.Outages) != MaxOutages {
+		t.Errorf("%d outages at level %d, want %d", len(vm.Outages), s.Level, MaxOutages)
 	}
 }
 
@@ -95,5 +103,85 @@ func TestVMThatAMigrationLostWentDownMigrating(t *testing.T) {
 		if got := vm.WentDownMigrating(); got != tc.want {
 			t.Errorf("%s: got %t, want %t", name, got, tc.want)
 		}
+	}
+}
+
+func TestSilenceBeginsAfterTheLastSignOfLife(t *testing.T) {
+	const lost, healthy, suspect = haven.VerdictStorageLost, haven.VerdictHealthy, haven.VerdictSuspect
+	at := func(second int) time.Time { return time.Unix(int64(second), 0) }
+	for name, tt := range map[string]struct {
+		verdicts []haven.Verdict // at 10, 20 and 30
+		opened   int
+		want     time.Time
+	}{
+		"it had recovered":       {[]haven.Verdict{lost, healthy, suspect}, 10, at(30)},
+		"it is alive":            {[]haven.Verdict{healthy, lost}, 25, time.Time{}},
+		"it was alive at first":  {[]haven.Verdict{healthy, lost, suspect}, 25, at(30)},
+		"there was no master":    {[]haven.Verdict{healthy, healthy, suspect}, 22, at(22)},
+		"no verdict is recorded": {nil, 22, at(22)},
+	} {
+		s := New("lab")
+		for i, to := range tt.verdicts {
+			s.Decisions = append(s.Decisions, Decision{Host: "a", At: at(10 + 10*i), To: to})
+		}
+		silent := func(d Decision) bool { return d.To == suspect }
+		if got := s.SilentSince(HostBoot{Host: "a"}, &Incident{OpenedAt: at(tt.opened)}, at(40), silent); !got.Equal(tt.want) {
+			t.Errorf("%s: silent since %s, want %s", name, got, tt.want)
+		}
+	}
+}
+
+// outageCommands lets the host of the unprotected vm1 fail and reboot. The VM runs again an hour later.
+func outageCommands() []Command {
+	again := recordOn("a")
+	again.Boot, again.At = "a2", stamp.Add(time.Hour)
+	reboot := register("a", "a2", "sa", 2)
+	reboot.Level = Newest
+	dated := UpdateOutage{VM: vm1, Noticed: stamp, LastRan: stamp.Add(-time.Minute), From: stamp.Add(-time.Second), NoMaster: true}
+	return with(with(withRecorded(), lossOfA()...), dated, reboot, again)
+}
+
+func outageHistory() (all []happened) {
+	protected := protect(vm1, "a", "a2")
+	protected.At = stamp.Add(2 * time.Hour)
+	for i, c := range with(outageCommands(), protected) {
+		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
+	}
+	return all
+}
+
+func TestUnprotectedVMKeepsTheFailureOfItsHost(t *testing.T) {
+	if vm := build(t, with(withRecorded(), lossOfA()...)...).Recorded[vm1]; len(vm.Outages) != 1 || vm.InOutage() {
+		t.Fatalf("want one outage that no decision reads: %+v", vm.Outages)
+	}
+	protected := protect(vm1, "a", "a2")
+	protected.At = stamp.Add(2 * time.Hour)
+	vm := build(t, with(outageCommands(), protected)...).VMs[vm1]
+	if len(vm.Outages) != 1 || !vm.OutagesCompleteSince.Equal(protected.At) {
+		t.Fatalf("complete since %s: %+v", vm.OutagesCompleteSince, vm.Outages)
+	}
+	o := vm.Outages[0]
+	if o.Until.Sub(o.Start()) != time.Hour+time.Minute || o.To != "a" || o.Incident != "i1" || !o.NoMaster || o.Due != DueNothing {
+		t.Errorf("got %+v", o)
+	}
+}
+
+func TestRestoreEndsTheCompleteRecord(t *testing.T) {
+	protected := protect(vm1, "a", "a1")
+	protected.At = stamp
+	restored := stamp.Add(time.Hour)
+	s := build(t, with(withRecorded(), protected, Found{Cluster: "c", Generation: 2, By: "op", At: restored})...)
+	if got := s.VMs[vm1].OutagesCompleteSince; !got.Equal(restored) {
+		t.Errorf("complete since %s, want %s", got, restored)
+	}
+}
+
+func TestIncidentKeepsItsFirstConclusiveVerdict(t *testing.T) {
+	cmds := with(withRecorded(), OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictSuspect, Entry: line("opened")})
+	for _, v := range []haven.Verdict{haven.VerdictIsolated, haven.VerdictAgentDown, haven.VerdictUnknown} {
+		cmds = append(cmds, NoteIncident{ID: "i", Verdict: v})
+	}
+	if got := build(t, cmds...).Incidents["i"].Cause; got != haven.VerdictIsolated {
+		t.Errorf("the cause is %q", got)
 	}
 }

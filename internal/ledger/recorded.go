@@ -65,6 +65,8 @@ func (c RecordVM) apply(s *State, _ Position) error {
 	vm.Desired = DesiredRunning
 	if c.Stopped {
 		vm.Desired = DesiredStopped
+	} else {
+		vm.endOutage(c.Host, c.At)
 	}
 	s.recordFactsRead(vm)
 	s.recordDefinitionFetched(vm)
@@ -115,6 +117,7 @@ func (s *State) takeOverRecorded(vm *VM) {
 		vm.Firmware = old.Firmware
 	}
 	vm.Baseline = old.Baseline
+	vm.Outages = old.Outages
 	vm.HandStart = old.HandStart
 	if old.OwnerBoot != vm.OwnerBoot || vm.Desired != DesiredRunning {
 		vm.forgetFlows()
@@ -133,7 +136,7 @@ func (s *State) keepAsRecorded(vm *VM, confirmed bool) {
 		Definition: vm.Definition, Facts: vm.Facts, Revision: vm.Revision, RequirementsEpoch: vm.RequirementsEpoch,
 		Unprotected: true, Autostart: vm.Autostart, Desired: vm.Desired, Phase: PhaseOwned, Epoch: vm.Epoch,
 		Owner: vm.Owner, OwnerBoot: vm.OwnerBoot, LastHost: vm.Owner,
-		LeftoverDefinitionHosts: vm.LeftoverDefinitionHosts, Baseline: vm.Baseline,
+		LeftoverDefinitionHosts: vm.LeftoverDefinitionHosts, Baseline: vm.Baseline, Outages: vm.Outages,
 	}
 	if began := vm.LastBegan(); !began.IsZero() {
 		kept.HandStart = HandStart{Host: vm.Owner, At: began}

@@ -312,6 +312,9 @@ type VM struct {
 	SnapshotMetadata HistoryCopy `json:"history,omitzero" level:"4"`
 	// Outages lists the recent periods in which the VM was down, oldest first.
 	Outages []Outage `json:"outages,omitempty" level:"3"`
+	// OutagesCompleteSince is when its protection began, or the ledger was last upgraded or restored. Every later
+	// outage was recorded, but may have been dropped for the limit. It is zero for an unprotected VM.
+	OutagesCompleteSince time.Time `json:"outages_complete_since,omitzero" level:"8"`
 	// Baseline is the traffic that its guest usually has.
 	Baseline gueststatus.Baseline `json:"baseline,omitzero" level:"8"`
 	// Verification is that of its latest restart or migration; see [VM.CurrentVerification].
@@ -357,6 +360,8 @@ type Incident struct {
 	Verdict  haven.Verdict    `json:"verdict"`
 	Hold     haven.Hold       `json:"hold,omitzero"`
 	OpenedAt time.Time        `json:"opened_at"`
+	// Cause is the first verdict that said what is wrong. Verdict is only the latest.
+	Cause haven.Verdict `json:"cause,omitempty" level:"8"`
 	// SuspectedAt is when the master first suspected the host.
 	SuspectedAt time.Time    `json:"suspected_at,omitzero"`
 	ClosedAt    time.Time    `json:"closed_at,omitzero"`

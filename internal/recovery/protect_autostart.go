@@ -22,6 +22,7 @@ func (a DisableAutostart) Key() string { return "take-over/" + string(a.Host) + 
 // protectVM puts a VM and its definition into the ledger. For a new VM, or one known only from a
 // restored ledger, the agent must first take over its autostart.
 func (pr *protector) protectVM(s *ledger.State, c ledger.ProtectVM) {
+	c.At = pr.now
 	if vm := s.VMs[c.VM]; vm == nil || s.CanProtectAgain(vm) {
 		pr.begin(DisableAutostart{Host: c.Host, VM: c.VM, Protect: c})
 		return

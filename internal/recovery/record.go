@@ -360,7 +360,7 @@ func (rc *recorder) copyDone(s *ledger.State, act CopyDefinition, d Done) {
 	}
 	rc.propose(ledger.RecordVM{
 		VM: act.VM, Name: d.Info.Name, Host: act.Host, Boot: d.Boot, MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs,
-		Definition: d.Definition, Facts: d.Facts, Autostart: d.Info.Autostart, Stopped: !d.Info.State.Present(),
+		Definition: d.Definition, Facts: d.Facts, Autostart: d.Info.Autostart, Stopped: !d.Info.State.Present(), At: rc.now,
 	})
 }
 

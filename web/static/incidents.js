@@ -16,6 +16,7 @@ import { plural, when } from "./words.js";
  * @property {string} host
  * @property {string} step
  * @property {string} verdict
+ * @property {string} [cause] the first verdict that said what is wrong
  * @property {string} [suspected_at]
  * @property {string} opened_at
  * @property {string} [closed_at]
@@ -111,8 +112,8 @@ function all() {
     { head: "Lasted", cell: (incident) => (incident.closed_at ? duration(lengthOf(incident) || 0) : "still open"), sort: (incident) => lengthOf(incident) ?? Number.MAX_VALUE, number: true },
     { head: "Affected VMs", cell: (incident) => incident.summary.affected },
   ], {
-    address: true, noun: "incident", example: "host, VM, status …",
-    search: (incident) => [incident.id, incident.host, incident.summary.title, severityOf(incident.summary).text, ...(incident.vms || []).map((vm) => vm.name)],
+    address: true, noun: "incident", example: "host, VM, cause, status …",
+    search: (incident) => [incident.id, incident.host, incident.cause || incident.verdict, incident.summary.title, severityOf(incident.summary).text, ...(incident.vms || []).map((vm) => vm.name)],
   });
 }
 

@@ -90,7 +90,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		rn.taskTerm.set(m.Leadership)
 	})
 	commands := append(out.Commands, rn.pendingUpdates()...)
-	commands = append(commands, rn.recordFailures()...)
+	commands = append(commands, rn.recordFailures(m)...)
 	_, err := rn.d.Notices.Commit(ctx, commands, out.Notices...)
 	if len(commands) > 0 {
 		rn.lastDecisionIndex.Store(rn.d.Consensus.LedgerIndex())

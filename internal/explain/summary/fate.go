@@ -57,24 +57,28 @@ func IncidentStart(in client.Incident) time.Time {
 	return zero
 }
 
-// failedAt returns the time from which the downtime of an incident's VMs is measured.
+// failedAt returns when an incident's host went down.
 func failedAt(in client.Incident) time.Time {
 	at := cmp.Or(in.FailedAt, IncidentStart(in))
 	var last time.Time
 	for _, v := range in.VMs {
-		if v.DownSince.After(last) {
-			last = v.DownSince
+		if downBy := cmp.Or(v.DownBy, v.DownSince); downBy.After(last) {
+			last = downBy
 		}
 	}
-	if in.Proof != nil && !last.IsZero() && last.Before(at) { // The incident was opened late.
+	if (in.Proof != nil || in.Verdict.Actionable()) && !last.IsZero() && last.Before(at) { // The incident was opened late.
 		return last
 	}
 	return at
 }
 
 // downFor is how long a restarted VM was down.
-func downFor(in client.Incident, v client.IncidentVM) time.Duration {
-	return v.ReportedAt.Sub(cmp.Or(v.DownSince, failedAt(in)))
+func downFor(in client.Incident, v client.IncidentVM) Downtime {
+	since := v.DownSince
+	if since.IsZero() {
+		since = failedAt(in)
+	}
+	return Downtime{Shortest: v.ReportedAt.Sub(cmp.Or(v.DownBy, since)), Longest: v.ReportedAt.Sub(since), AtLeast: v.AtLeast}
 }
 
 // VMState describes the outcome for a VM in an incident.
@@ -87,7 +91,7 @@ func VMState(in client.Incident, v client.IncidentVM) string {
 		if v.ReportedAt.IsZero() {
 			return "restarted on " + string(target)
 		}
-		return fmt.Sprintf("restarted on %s after %s", target, Downtime(downFor(in, v), v.AtLeast))
+		return fmt.Sprintf("restarted on %s after %s", target, downFor(in, v))
 	case fateStarting:
 		return "starting on " + string(target)
 	case fateNotRestarted:
@@ -161,16 +165,15 @@ func (f Facts) describeAffectedVMs(in client.Incident, t verdictText) string {
 
 func (f Facts) predicate(in client.Incident, k fate, vms []client.IncidentVM) (one, many string) {
 	var hosts []haven.HostID
-	var longest time.Duration
+	var worst Downtime
 	why := ""
 	timed := false
-	atLeast := false
 	for _, v := range vms {
 		hosts = append(hosts, cmp.Or(v.Target, v.Owner))
 		if !v.ReportedAt.IsZero() {
-			longest = max(longest, downFor(in, v))
+			d := downFor(in, v)
+			worst = Downtime{max(worst.Shortest, d.Shortest), max(worst.Longest, d.Longest), worst.AtLeast || d.AtLeast}
 			timed = true
-			atLeast = atLeast || v.AtLeast
 		}
 		if why == "" && v.Hold.Reason != "" {
 			why = ": " + plain.VMHoldTitle(v.Hold.Reason)
@@ -191,10 +194,10 @@ func (f Facts) predicate(in client.Incident, k fate, vms []client.IncidentVM) (o
 	case fateStarting:
 		return "is starting on " + on, "are starting on " + on
 	case fateRestarted:
-		if atLeast {
-			on += " after " + Downtime(longest, true)
+		if worst.AtLeast || worst.isRange() {
+			on += " after " + worst.String()
 		} else if timed {
-			on += " within " + Downtime(longest, false)
+			on += " within " + worst.String()
 		}
 		return "restarted on " + on, "restarted on " + on
 	case fateOnHost, fateSuperseded, fateCount:

@@ -14,6 +14,7 @@ import (
 // OfIncident summarises an incident, open or closed.
 func (f Facts) OfIncident(in client.Incident) client.Summary {
 	s := f.describeIncident(in)
+	s.Happened += f.quorumSentence(in)
 	s.Guests = describeGuests(in)
 	return s
 }
@@ -268,7 +269,7 @@ func (f Facts) afterProof(in client.Incident, h client.Host) advice {
 
 // describeClosedWithoutProof describes an incident that was closed without a proof.
 func (f Facts) describeClosedWithoutProof(in client.Incident) (title, happened string, a advice) {
-	verdict := in.Verdict
+	verdict := cmp.Or(in.Cause, in.Verdict)
 	if verdict == haven.VerdictHealthy {
 		verdict = haven.VerdictSuspect
 	}
@@ -278,8 +279,20 @@ func (f Facts) describeClosedWithoutProof(in client.Incident) (title, happened s
 		return fmt.Sprintf("%s had a problem", in.Host), fmt.Sprintf("%s; the incident ended after %s: %s.", began, took, in.Outcome),
 			advise(client.SeverityOK, "Nothing: the incident is closed.")
 	}
-	return fmt.Sprintf("%s is healthy again", in.Host), fmt.Sprintf("%s, and was healthy again within %s.", began, took),
+	return fmt.Sprintf("%s is healthy again after %s", in.Host, troubleOf(verdict)), fmt.Sprintf("%s, and was healthy again within %s.", began, took),
 		advise(client.SeverityOK, "Nothing. If it happens again, read the logs of %s.", in.Host)
+}
+
+// troubleOf names the problem that a verdict stands for, so that it can follow "after".
+func troubleOf(v haven.Verdict) string {
+	return cmp.Or(map[haven.Verdict]string{
+		haven.VerdictIsolated:    "a network failure",
+		haven.VerdictPartitioned: "a network failure",
+		haven.VerdictAgentDown:   "a failure of its agent",
+		haven.VerdictStopped:     "a stop of its agent",
+		haven.VerdictStorageLost: "a loss of its storage",
+		haven.VerdictShutdown:    "announcing a shutdown",
+	}[v], "not responding")
 }
 
 // hostRecovered reports whether an incident ended because its host recovered. The only other end without

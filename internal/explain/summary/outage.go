@@ -7,19 +7,43 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
-// Downtime formats how long a VM was down.
-func Downtime(d time.Duration, atLeast bool) string {
+// Downtime is how long a VM was down: Shortest counts from when it was first known to be down, and Longest from when
+// it was last known to run. AtLeast is set if the latter is unknown.
+type Downtime struct {
+	Shortest, Longest time.Duration
+	AtLeast           bool
+}
+
+// isRange reports whether the two lengths differ by too much for one figure.
+func (d Downtime) isRange() bool {
+	return d.Longest-d.Shortest > max(lastalive.Precision, d.Longest/20)
+}
+
+// String returns one figure if the lengths are close, and otherwise the range.
+func (d Downtime) String() string {
 	switch {
-	case atLeast && d < time.Second:
+	case d.AtLeast && d.Shortest < time.Second:
 		return "an unknown time"
-	case atLeast:
-		return "at least " + plain.Duration(d)
+	case d.AtLeast:
+		return "at least " + plain.Duration(d.Shortest)
+	case d.isRange():
+		return plain.Duration(max(d.Shortest, time.Second)) + " to " + plain.Duration(d.Longest)
 	}
-	return plain.Duration(max(d, time.Second))
+	return plain.Duration(max(d.Longest, time.Second))
+}
+
+// quorumSentence explains the time that an incident's VMs waited for a master. It is empty or begins with a space.
+func (f Facts) quorumSentence(in client.Incident) string {
+	waited := slices.ContainsFunc(in.VMs, func(v client.IncidentVM) bool { return v.NoMaster })
+	if !waited || len(in.Hosts) > 0 || f.outageOf(in) == DownInOutage { // An outage of the whole cluster says enough.
+		return ""
+	}
+	return " The cluster lost its quorum, so no VM could restart until it had a master again."
 }
 
 // ofClusterOutage summarises an outage of the whole cluster.

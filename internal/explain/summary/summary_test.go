@@ -232,7 +232,7 @@ func TestClusterListsEachProblemOnce(t *testing.T) {
 	}, []haven.HostID{"h2"}) {
 		got = append(got, s.Title)
 	}
-	if want := []string{"h2 has failed", "db is down", "Recovery is disarmed", "h3 is healthy again"}; !slices.Equal(got, want) {
+	if want := []string{"h2 has failed", "db is down", "Recovery is disarmed", "h3 is healthy again after not responding"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

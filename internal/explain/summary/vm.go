@@ -17,7 +17,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 	s := client.Summary{Of: "vm", Host: v.Owner}
 	var a advice
 	s.Title, s.Affected, a = f.vmState(v)
-	s.Happened = fmt.Sprintf("Haven has no record of a host failure that affected %s.", v.Name)
+	s.Happened = fmt.Sprintf("Haven has no record of an incident that affected %s.", v.Name)
 	if (v.State == haven.VMUnknown || v.Reason == client.ReasonHeartbeat) && v.Phase == "owned" {
 		s.Happened = fmt.Sprintf("Haven has no current report from %s.", v.Owner)
 	}

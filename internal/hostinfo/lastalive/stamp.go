@@ -19,6 +19,9 @@ import (
 // Interval is how often an agent saves its stamp.
 const Interval = 5 * time.Second
 
+// Precision is how far apart the two beginnings of an outage may be, and still count as one.
+const Precision = Interval + time.Second
+
 // Stamp is what a host last saved about itself. It is the only evidence after all hosts went down.
 type Stamp struct {
 	Boot haven.BootID `json:"boot"`
@@ -30,12 +33,11 @@ type Stamp struct {
 	Rebooting bool `json:"rebooting,omitempty"`
 }
 
-// Running returns the VMs of an inventory that count as alive: not those that a migration has left paused.
-// A VM with a QEMU process counts even if libvirt has lost track of it.
+// Running returns the VMs of an inventory that have a QEMU process, even if it is paused or libvirt has lost track
+// of it. Heartbeats list the same VMs.
 func Running(inv *haven.Inventory) (ids []haven.VMID) {
 	for _, vm := range inv.VMs {
-		waits := vm.State == haven.VMIncoming || (vm.State == haven.VMPaused && vm.StateClass() == haven.ClassMoving)
-		if !waits && (vm.State.Present() || slices.Contains(inv.Processes, vm.ID)) {
+		if vm.State.Present() || slices.Contains(inv.Processes, vm.ID) {
 			ids = append(ids, vm.ID)
 		}
 	}

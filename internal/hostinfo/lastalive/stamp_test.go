@@ -39,7 +39,7 @@ func TestRunning(t *testing.T) {
 		},
 		Processes: []haven.VMID{"runs", "untracked", "incoming"},
 	})
-	if want := []haven.VMID{"runs", "untracked"}; !reflect.DeepEqual(got, want) {
+	if want := []haven.VMID{"runs", "untracked", "incoming"}; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

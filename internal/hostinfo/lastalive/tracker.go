@@ -38,10 +38,10 @@ const backlogTime = time.Second
 type Period struct{ LastSeen, FirstMissing time.Time }
 
 type vmList struct {
-	since, at time.Time // of the first list since the last silence, and of the last list
-	vms       []haven.VMID
-	stopped   map[haven.VMID]Period
-	resumed   time.Time // when the lists last resumed after a silence
+	at      time.Time // of the last list
+	vms     []haven.VMID
+	stopped map[haven.VMID]Period
+	resumed time.Time // when the lists last resumed after a silence
 }
 
 type boot struct {
@@ -50,9 +50,7 @@ type boot struct {
 	lists       [sourceCount]vmList
 	stamp       Stamp
 	wrote       time.Time                // when a disk of its VMs was last found changed
-	undated     time.Time                // when a heartbeat of unknown age was last found
 	running     map[haven.VMID]time.Time // since when the reports have shown each VM as running
-	pauses      initialPauses
 }
 
 // Tracker remembers when this agent last saw each boot and VM. All times are by its clock. The zero value is
@@ -107,7 +105,6 @@ func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
 		}
 		// A VM that had stopped before the silence may have run again in it.
 		clear(l.stopped)
-		l.since = s.At
 	}
 	if !slices.Equal(l.vms, s.VMs) {
 		if l.stopped == nil || len(l.stopped) > maxStopped {
@@ -122,7 +119,7 @@ func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
 		}
 		l.vms = slices.Clone(s.VMs)
 	}
-	l.since, l.at = cmp.Or(l.since, s.At), s.At
+	l.at = s.At
 }
 
 // ObserveStarts records which VMs of a reported inventory have finished their start. A sign of life says
@@ -140,10 +137,6 @@ func (t *Tracker) ObserveStarts(host haven.HostID, id haven.BootID, inv *haven.I
 		}
 	}
 	b.running = running
-	if at.Sub(b.lists[Report].at) > Interval { // A VM may have got a new process during the silence.
-		clear(b.pauses.ran)
-	}
-	b.pauses.observe(inv, at)
 }
 
 // BackdateStart records that a VM which the last inventory showed as running has run since the given time.
@@ -170,25 +163,6 @@ func (t *Tracker) LastWrite(host haven.HostID, id haven.BootID) time.Time {
 	defer t.mu.Unlock()
 	if b := t.find(host, id); b != nil {
 		return b.wrote
-	}
-	return time.Time{}
-}
-
-// ObserveUndated records that a new heartbeat was found after a pause in reading, so that its age is unknown.
-func (t *Tracker) ObserveUndated(host haven.HostID, id haven.BootID, found time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if b := t.find(host, id); b != nil && found.After(b.undated) {
-		b.undated = found
-	}
-}
-
-// UndatedHeartbeatFoundAt returns when the last heartbeat of a boot was found, if its age is unknown. Otherwise it returns zero.
-func (t *Tracker) UndatedHeartbeatFoundAt(host haven.HostID, id haven.BootID) time.Time {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if b := t.find(host, id); b != nil && b.undated.After(b.last) {
-		return b.undated
 	}
 	return time.Time{}
 }
@@ -230,30 +204,36 @@ func (t *Tracker) RunningSince(host haven.HostID, id haven.BootID, vm haven.VMID
 	return time.Time{}
 }
 
-// VMStopPeriod returns the period in which a VM stopped in a boot, according to the source that listed it last.
-// Sources whose latest list is older than since are ignored, because they missed what happened later.
-// Heartbeats also list VMs that are only starting, or are paused in a migration. If the reports
-// stopped listing the VM more than Interval earlier, they therefore take precedence.
-func (t *Tracker) VMStopPeriod(host haven.HostID, id haven.BootID, vm haven.VMID, since time.Time) (last Period) {
+// VMStopPeriod returns the latest time, up to until, at which any source listed a VM in a boot, and the first time
+// after that at which one missed it. A source whose latest list is older than since cannot have missed it, because
+// the VM may have run again later.
+func (t *Tracker) VMStopPeriod(host haven.HostID, id haven.BootID, vm haven.VMID, since, until time.Time) (stop Period) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b := t.find(host, id)
 	if b == nil {
-		return last
+		return stop
 	}
-	for _, l := range b.lists {
+	var missed []time.Time
+	for i := range b.lists {
+		l := &b.lists[i]
+		if b.last.Sub(l.at) > keepFor { // It says nothing about the end of the boot.
+			continue
+		}
 		p := l.stopped[vm]
 		if slices.Contains(l.vms, vm) {
 			p.LastSeen = l.at
 		}
-		if !l.at.Before(since) && p.LastSeen.After(last.LastSeen) {
-			last = p
+		if p.LastSeen.After(stop.LastSeen) && !p.LastSeen.After(until) {
+			stop.LastSeen = p.LastSeen
+		}
+		if !p.FirstMissing.IsZero() && !l.at.Before(since) {
+			missed = append(missed, p.FirstMissing)
 		}
 	}
-	if r := b.lists[Report]; !r.at.IsZero() && last.LastSeen.Sub(r.at) < Interval && !slices.Contains(r.vms, vm) {
-		if p := r.stopped[vm]; last.LastSeen.Sub(cmp.Or(p.FirstMissing, r.since)) > Interval {
-			return p
-		}
+	missed = slices.DeleteFunc(missed, stop.LastSeen.After)
+	if len(missed) > 0 {
+		stop.FirstMissing = slices.MinFunc(missed, time.Time.Compare)
 	}
-	return last
+	return stop
 }

@@ -103,10 +103,11 @@ func (a Affected) waits(s *ledger.State) bool {
 	return a.Lasts() && a.VM.Desired == ledger.DesiredRunning && s.PolicyOf(a.VM).Priority != haven.PriorityOff
 }
 
+// affected returns the matching outages of protected VMs.
 func affected(s *ledger.State, match func(ledger.Outage) bool) (all []Affected) {
-	for _, vm := range vmsWith(s, match) {
+	for _, vm := range vmsWith(match, s.VMs) {
 		for _, o := range vm.Outages {
-			if match(o) {
+			if match(o) && !vm.Unprotected {
 				all = append(all, Affected{vm, o})
 			}
 		}

@@ -15,56 +15,131 @@ import (
 )
 
 const (
-	// maxGap is the longest gap between a VM's last sign of life and the first sign of its failure for which the
-	// outage counts from the sign of life. In a longer gap the VM may have run unobserved. The outage then counts from
-	// the sign of failure, and its length is only a lower bound.
-	maxGap = 6 * time.Second
 	// startUp is how long a booting kernel may answer probes before a heartbeat shows that it is a new boot.
 	startUp = 30 * time.Second
-	// reviseFor is how long an outage's times may still be corrected, because a host reports its last-alive stamp only
-	// after it has booted.
+	// reviseFor is how long after its end an outage's times may still be corrected, because a host reports its
+	// last-alive stamp only after it has booted.
 	reviseFor = 20 * time.Minute
 )
 
-// CorrectStartTimes returns the commands that move the start of recent outages to the VMs' last signs of life.
-func CorrectStartTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
-	open := func(o ledger.Outage) bool { return !o.Dated && now.Sub(o.Noticed) < reviseFor }
-	for _, vm := range vmsWith(s, open) {
-		var earliest time.Time
+// Evidence is what a master knows about the beginnings of outages, beside the ledger.
+type Evidence struct {
+	Seen *lastalive.Tracker
+	// MasterSince is when this agent became the master. It has had the hosts' reports only since then.
+	MasterSince time.Time
+	// ClusterSince is when the cluster last had a master again after a time without one. It is zero if unknown.
+	ClusterSince time.Time
+}
+
+// CorrectStartTimes returns the commands that bring the two beginnings of recent outages closer together.
+func CorrectStartTimes(s *ledger.State, e Evidence, now time.Time) (cmds []ledger.Command) {
+	recent := func(o ledger.Outage) bool {
+		return o.Boot != "" && !o.Dated && (o.Lasts() || now.Sub(o.Until) < reviseFor)
+	}
+	for _, vm := range vmsWith(recent, s.VMs, s.Recorded) {
+		var previousEnd time.Time
 		for _, o := range vm.Outages {
-			if open(o) {
-				from, dated := start(s, seen, vm.ID, o, earliest)
-				dated = dated && !listedWithoutRunning(vm, o, from) && !seen.HadNotRunYet(o.Host, o.Boot, vm.ID, from)
-				from = earlier(later(earliest, earlier(from, o.Noticed)), o.Until)
-				if dated || o.From.Sub(from).Abs() > time.Second {
-					cmds = append(cmds, ledger.UpdateOutage{VM: vm.ID, Noticed: o.Noticed, From: from, Dated: dated, Due: o.Due})
+			if recent(o) {
+				if c, changes := correction(s, e, vm.ID, o, previousEnd); changes {
+					cmds = append(cmds, c)
 				}
 			}
-			earliest = o.Until
+			previousEnd = o.Until
 		}
 	}
 	return cmds
 }
 
-// listedWithoutRunning reports whether a VM's last listing may show a process in which the guest did not run: one that
-// was paused for a migration, or that of a start which then failed.
-func listedWithoutRunning(vm *ledger.VM, o ledger.Outage, listed time.Time) bool {
-	switch {
-	case o.Migrating, o.Cause == ledger.FreedByFailure:
-		return true
-	case vm.Migration == nil:
-		return false
+// correction returns the update of an outage, and whether that is worth a commit.
+func correction(s *ledger.State, e Evidence, vm haven.VMID, o ledger.Outage, previousEnd time.Time) (ledger.UpdateOutage, bool) {
+	c := ledger.UpdateOutage{VM: vm, Noticed: o.Noticed, Due: o.Due}
+	moved := func(was, is time.Time) bool { return was.Sub(is).Abs() > time.Second }
+	if s.Level >= ledger.OutageRangeLevel {
+		next := e.date(s, vm, o, previousEnd)
+		c.LastRan, c.From = next.LastRan, next.From
+		c.NoMaster = next.NoMaster
+		return c, moved(o.LastRan, next.LastRan) || moved(o.From, next.From) || next.NoMaster != o.NoMaster
 	}
-	// A migration can end between the listing and the record of the outage. The ledger keeps only the latest
-	// migration, so one that began after the listing may have replaced it.
-	return vm.OpenMigration() != nil || !vm.Migration.EndedAt.Before(listed)
+	// The ledger has room for one beginning, and its own guess may be too early.
+	next := o
+	next.From = earlier(o.Noticed, o.Until)
+	next = e.date(s, vm, next, previousEnd)
+	c.From = next.From
+	if next.From.Sub(next.LastRan) <= lastalive.Precision {
+		c.From, c.Dated = next.LastRan, true
+	}
+	return c, c.Dated || moved(o.From, c.From)
+}
+
+// Presumed returns the outage of a VM that the ledger still has as running on a host that has fallen silent.
+func Presumed(s *ledger.State, e Evidence, vm *ledger.VM, now time.Time) ledger.Outage {
+	o := ledger.Outage{From: now, Noticed: now, Cause: ledger.FreedByProof, Host: vm.Owner, Boot: vm.OwnerBoot}
+	if h := s.Hosts[vm.Owner]; h != nil {
+		o.Incident = h.Incident
+	}
+	var previousEnd time.Time
+	if n := len(vm.Outages); n > 0 {
+		previousEnd = vm.Outages[n-1].Until
+	}
+	return e.date(s, vm.ID, o, previousEnd)
+}
+
+// date returns an outage with what the evidence adds. LastRan is the latest time at which the VM's host listed a
+// process of it, and From the first sign of its end after that. Each only moves towards the other.
+func (e Evidence) date(s *ledger.State, vm haven.VMID, o ledger.Outage, previousEnd time.Time) ledger.Outage {
+	boot, stamp := e.Seen.BootEndPeriod(o.Host, o.Boot)
+	current := later(e.MasterSince, boot.LastSeen.Add(-lastalive.Precision))
+	listed := e.Seen.VMStopPeriod(o.Host, o.Boot, vm, current, o.Noticed)
+
+	lastRan := later(o.LastRan, listed.LastSeen)
+	if stamp.Complete && slices.Contains(stamp.VMs, vm) && !stamp.At.After(o.Noticed) {
+		lastRan = later(lastRan, stamp.At)
+	}
+	ends := []time.Time{listed.FirstMissing}
+	if o.CausedByHost() {
+		ends = append(ends, boot.FirstMissing, e.silentSince(s, o, boot))
+		if last := finalStamp(s, e.Seen, ledger.HostBoot{Host: o.Host, Boot: o.Boot}); last.Boot != "" {
+			ends = append(ends, last.At.Add(lastalive.Interval))
+		}
+	}
+	for _, end := range ends {
+		if !end.Before(later(lastRan, previousEnd)) {
+			o.From = earlier(o.From, end)
+		}
+	}
+	if !lastRan.IsZero() {
+		o.LastRan = earlier(later(lastRan, previousEnd), o.From)
+	}
+	masterReturned := e.ClusterSince.After(o.Start()) && (o.Lasts() || o.Until.After(e.ClusterSince))
+	o.NoMaster = o.NoMaster || masterReturned
+	return o
+}
+
+// silentSince returns since when the host of an outage has been silent on every path, or zero. Its VMs count as down
+// from then on.
+func (e Evidence) silentSince(s *ledger.State, o ledger.Outage, boot lastalive.Period) time.Time {
+	upTo := o.Noticed
+	if !boot.FirstMissing.IsZero() { // Later verdicts may be about its next boot.
+		upTo = earlier(upTo, later(boot.FirstMissing.Add(-startUp), boot.LastSeen.Add(lastalive.Precision)))
+	}
+	silent := func(d ledger.Decision) bool {
+		if d.To == haven.VerdictUnknown || d.To == haven.VerdictUnreachable {
+			return !d.At.Before(e.MasterSince) // Only their master knows the signs of life that were seen meanwhile.
+		}
+		return d.To == haven.VerdictSuspect || d.To.Actionable()
+	}
+	since := s.SilentSince(ledger.HostBoot{Host: o.Host, Boot: o.Boot}, s.Incidents[o.Incident], upTo, silent)
+	if since.IsZero() {
+		return since
+	}
+	return later(since, later(boot.LastSeen, e.Seen.LastWrite(o.Host, o.Boot)))
 }
 
 // CorrectEndTimes returns the commands that move the end of outages back to when the new host saw the VM run.
 // The ledger ends an outage when it records the start, which is late if the master could not commit for a while.
 func CorrectEndTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
 	recent := func(o ledger.Outage) bool { return o.Boot != "" && now.Sub(o.Until) < reviseFor }
-	for _, vm := range vmsWith(s, recent) {
+	for _, vm := range vmsWith(recent, s.VMs) {
 		o, order := vm.Outages[len(vm.Outages)-1], vm.Order
 		endedByOrder := order != nil && order.Status == haven.OrderStarted && o.Until.Equal(order.ReportedAt)
 		if !recent(o) || !endedByOrder {
@@ -76,95 +151,6 @@ func CorrectEndTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) (c
 		}
 	}
 	return cmds
-}
-
-// start returns when a VM's outage began. If dated is true, from is the VM's last sign of life. Otherwise the
-// beginning is unknown, and from is the earliest time at which the VM is known to have been down.
-// The VM's previous outage ended at earliest.
-func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Outage, earliest time.Time) (from time.Time, dated bool) {
-	boot, _ := seen.BootEndPeriod(o.Host, o.Boot)
-	failed, down := o.Noticed, earlier(o.From, boot.FirstMissing)
-	var stamp lastalive.Stamp
-	if o.CausedByHost() {
-		upTo := o.Noticed
-		if !boot.FirstMissing.IsZero() {
-			upTo = earlier(upTo, later(boot.FirstMissing.Add(-startUp), boot.LastSeen.Add(maxGap)))
-		}
-		stamp = finalStamp(s, seen, ledger.HostBoot{Host: o.Host, Boot: o.Boot})
-		failed = earlier(earlier(s.SilentSince(o, upTo), boot.FirstMissing), stamp.At)
-		failed = earlier(failed, idleSince(s, seen, o))
-		failed = later(failed, earlier(boot.LastSeen, o.Noticed))
-		if countsFromAnnouncement(s, o, earliest) {
-			down = earlier(o.Noticed, boot.FirstMissing)
-		}
-	}
-	p := seen.VMStopPeriod(o.Host, o.Boot, vm, failed.Add(-maxGap))
-	switch missed := missedShutdown(s, seen, o); {
-	case p.LastSeen.After(o.Noticed): // It has been started there again, or the host has returned with an old list.
-	case stamp.At.After(o.Noticed) && slices.Contains(stamp.VMs, vm): // The same, recorded by the host itself.
-	case stamp.Complete && stamp.At.After(p.LastSeen) && slices.Contains(stamp.VMs, vm):
-		return stamp.At, true
-	case !missed.IsZero() && p.FirstMissing.IsZero() && stamp.Boot == "":
-		down = earlier(missed, boot.FirstMissing)
-	case !p.LastSeen.IsZero() && (p.FirstMissing.IsZero() || p.FirstMissing.Sub(p.LastSeen) <= maxGap):
-		return p.LastSeen, true
-	case p.LastSeen.After(down): // It ran on after its host announced a shutdown.
-		down = p.FirstMissing
-	case !p.FirstMissing.IsZero():
-		down = earlier(down, p.FirstMissing)
-	case stamp.Boot != "":
-		down = earlier(down, stamp.At.Add(lastalive.Interval))
-	}
-	return down, false
-}
-
-// countsFromAnnouncement reports whether an outage begins no later than the announcement of its host's shutdown, or
-// than a restart of the VM during that shutdown. Neither shows that the VM was down: it may have run on for minutes.
-func countsFromAnnouncement(s *ledger.State, o ledger.Outage, restarted time.Time) bool {
-	announced := shutdownAnnouncedAt(s, o)
-	if announced.IsZero() || announced.After(o.Noticed) {
-		return false
-	}
-	return !o.From.After(later(announced, restarted))
-}
-
-// missedShutdown handles a host that announced its shutdown, if this agent did not see the shutdown end. It
-// returns a time by which the host was down, or zero in all other cases. No verdict marks the end of a shutdown,
-// so the VMs may have run for long after this agent last saw them.
-func missedShutdown(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.Time {
-	if !o.CausedByHost() || shutdownAnnouncedAt(s, o).IsZero() {
-		return time.Time{}
-	}
-	return seen.UndatedHeartbeatFoundAt(o.Host, o.Boot)
-}
-
-// shutdownAnnouncedAt returns when the host of an outage last got the verdict shutdown in that boot, or else zero.
-func shutdownAnnouncedAt(s *ledger.State, o ledger.Outage) time.Time {
-	for _, d := range slices.Backward(s.Decisions) {
-		if d.Host == o.Host && d.Boot == o.Boot && d.To == haven.VerdictShutdown {
-			return d.At
-		}
-	}
-	return time.Time{}
-}
-
-// idleSince returns when a host got the verdict unreachable, if no write was seen after that, or else zero.
-// That verdict may rest on a host's last writes before it died, and lasts until its disks count as idle.
-func idleSince(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.Time {
-	wrote := seen.LastWrite(o.Host, o.Boot)
-	for _, d := range slices.Backward(s.Decisions) {
-		if d.Host != o.Host || d.Boot != o.Boot || d.At.After(o.Noticed) {
-			continue
-		}
-		if d.To.Actionable() || d.To == haven.VerdictSuspect {
-			continue // These verdicts belong to the failure itself. The one before them counts.
-		}
-		if d.To == haven.VerdictUnreachable && !wrote.IsZero() && !wrote.After(d.At) {
-			return d.At
-		}
-		break
-	}
-	return time.Time{}
 }
 
 // finalStamp returns the last-alive stamp of a boot: the host's own last record of the time and of its running
@@ -186,10 +172,12 @@ func finalStamp(s *ledger.State, seen *lastalive.Tracker, b ledger.HostBoot) las
 }
 
 // vmsWith returns the VMs that have a matching outage, sorted by name.
-func vmsWith(s *ledger.State, match func(ledger.Outage) bool) (all []*ledger.VM) {
-	for _, vm := range s.VMs {
-		if slices.ContainsFunc(vm.Outages, match) {
-			all = append(all, vm)
+func vmsWith(match func(ledger.Outage) bool, records ...map[haven.VMID]*ledger.VM) (all []*ledger.VM) {
+	for _, vms := range records {
+		for _, vm := range vms {
+			if slices.ContainsFunc(vm.Outages, match) {
+				all = append(all, vm)
+			}
 		}
 	}
 	slices.SortFunc(all, func(a, b *ledger.VM) int { return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })

@@ -1,6 +1,9 @@
 package outage
 
 import (
+	"cmp"
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -26,7 +29,7 @@ func withoutVMs(from, to int) (all []lastalive.Stamp) {
 // withOutage returns a ledger in which VM "v" has an outage on host "a" in boot "1", and an empty tracker.
 func withOutage(o ledger.Outage) (*ledger.State, *lastalive.Tracker) {
 	s := ledger.New("lab")
-	s.Level, o.Host, o.Boot = ledger.MinLevel, "a", "1"
+	s.Level, o.Host, o.Boot = ledger.Newest, "a", "1"
 	s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{o}}
 	return s, new(lastalive.Tracker)
 }
@@ -40,52 +43,113 @@ func apply(t *testing.T, s *ledger.State, commands []ledger.Command) {
 	}
 }
 
+// verdicts returns decisions about boot "1" of host "a", from the second of each.
+func verdicts(to map[int]haven.Verdict) (all []ledger.Decision) {
+	for _, second := range slices.Sorted(maps.Keys(to)) {
+		all = append(all, ledger.Decision{At: at(second), Host: "a", Boot: "1", To: to[second]})
+	}
+	return all
+}
+
+// wantBeginnings corrects the latest outage of VM "v", and checks its beginnings. A lastRan of 0 means unknown.
+func wantBeginnings(t *testing.T, s *ledger.State, e Evidence, lastRan, from int) {
+	t.Helper()
+	apply(t, s, CorrectStartTimes(s, e, at(601)))
+	outages := s.VMs["v"].Outages
+	o := outages[len(outages)-1]
+	if o.StartUnknown() != (lastRan == 0) || !o.Start().Equal(at(cmp.Or(lastRan, from))) || !o.From.Equal(at(from)) {
+		t.Errorf("it began between %s and %s, want the seconds %d and %d", o.LastRan, o.From, lastRan, from)
+	}
+	if again := CorrectStartTimes(s, e, at(602)); len(again) > 0 {
+		t.Errorf("it changes again: %+v", again)
+	}
+}
+
 func TestOutageStartIsDatedFromTheEvidence(t *testing.T) {
 	type seen = []lastalive.Stamp
-	const gone, reboot = ledger.FreedByGone, ledger.FreedByReboot
-	agentDown := []ledger.Decision{{At: at(110), Host: "a", Boot: "1", To: haven.VerdictAgentDown}}
-	unreachable := []ledger.Decision{{At: at(584), Host: "a", Boot: "1", To: haven.VerdictUnreachable}, {At: at(600), Host: "a", Boot: "1", To: haven.VerdictDead}}
+	type changes = map[int]haven.Verdict
+	const gone, reboot, proof = ledger.FreedByGone, ledger.FreedByReboot, ledger.FreedByProof
+	agentDown := changes{110: haven.VerdictAgentDown}
+	unreachable := changes{581: haven.VerdictSuspect, 584: haven.VerdictUnreachable, 598: haven.VerdictFailed}
+	shutdown := changes{100: haven.VerdictShutdown}
+	at100, at580 := listing("1", 100, "v"), listing("1", 580, "v")
 	for name, tt := range map[string]struct {
-		cause     ledger.FreedBy
-		seen      seen
-		stamp     lastalive.Stamp
-		decisions []ledger.Decision
-		from      int // it is noticed at 600
-		dated     bool
-		migrating bool
-		wrote     int
+		cause              ledger.FreedBy
+		seen               seen
+		stamp              lastalive.Stamp
+		verdicts           changes
+		wrote, masterSince int
+		lastRan, from      int // it is noticed at 600
 	}{
 		"nothing is known":                {cause: reboot, from: 600},
-		"a crash that is noticed late":    {cause: gone, seen: append(seen{listing("1", 100, "v")}, withoutVMs(101, 599)...), from: 100, dated: true},
-		"a crash while nobody looked":     {cause: gone, seen: append(seen{listing("1", 100, "v")}, withoutVMs(400, 599)...), from: 400},
-		"an observer that lost track":     {cause: reboot, seen: seen{listing("1", 100, "v")}, from: 600},
-		"its heartbeats stopped first":    {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
-		"a reboot without the agent":      {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
-		"during a migration":              {cause: reboot, stamp: listing("1", 100, "v"), migrating: true, from: 100},
-		"listed for a start that failed":  {cause: ledger.FreedByFailure, seen: seen{listing("1", 597, "v"), listing("1", 599)}, from: 597},
+		"a crash that is noticed late":    {cause: gone, seen: append(seen{at100}, withoutVMs(101, 599)...), lastRan: 100, from: 101},
+		"a crash while nobody looked":     {cause: gone, seen: append(seen{at100}, withoutVMs(400, 599)...), lastRan: 100, from: 400},
+		"a stop under an earlier term":    {cause: gone, seen: seen{at100, listing("1", 101)}, masterSince: 500, lastRan: 100, from: 600},
+		"an observer that lost track":     {cause: reboot, seen: seen{at100}, lastRan: 100, from: 600},
+		"a list from hours ago":           {cause: gone, seen: seen{listing("1", -7200, "v"), {Boot: "1", At: at(599)}}, from: 600},
+		"a silent host":                   {cause: proof, seen: seen{at100}, verdicts: changes{101: haven.VerdictSuspect, 108: haven.VerdictFailed}, lastRan: 100, from: 101},
+		"a reboot without the agent":      {cause: reboot, seen: seen{at100, listing("2", 105)}, verdicts: agentDown, lastRan: 100, from: 105},
+		"its next boot answers probes":    {cause: reboot, seen: seen{at100, listing("2", 200)}, verdicts: changes{101: haven.VerdictSuspect, 190: haven.VerdictAgentDown}, lastRan: 100, from: 101},
 		"an old list after a hang":        {cause: ledger.FreedByFence, seen: seen{listing("1", 601, "v")}, from: 600},
 		"started there again after a cut": {cause: ledger.FreedByFence, stamp: listing("1", 601, "v"), from: 600},
-		"a blackout":                      {cause: reboot, stamp: listing("1", 100, "v"), from: 100, dated: true},
+		"a blackout":                      {cause: reboot, stamp: at100, lastRan: 100, from: 105},
 		"stopped before the blackout":     {cause: reboot, stamp: listing("1", 100), from: 105},
-		"the agent died long before":      {cause: reboot, stamp: listing("1", 100, "v"), decisions: agentDown, from: 600},
-		"its last writes were seen late":  {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, wrote: 581, from: 580, dated: true},
-		"it wrote without heartbeats":     {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, wrote: 595, from: 600},
-		"another master saw its writes":   {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, from: 600},
+		"the agent died long before":      {cause: reboot, stamp: at100, verdicts: agentDown, lastRan: 100, from: 600},
+		"its last writes were seen late":  {cause: proof, seen: seen{at580}, verdicts: unreachable, wrote: 582, lastRan: 580, from: 582},
+		"it wrote without heartbeats":     {cause: proof, seen: seen{at580}, verdicts: unreachable, wrote: 595, lastRan: 580, from: 595},
+		"another master saw its writes":   {cause: proof, seen: seen{at580}, verdicts: unreachable, masterSince: 590, lastRan: 580, from: 598},
+		"it ran on after an announcement": {cause: proof, seen: seen{listing("1", 130, "v"), listing("1", 160)}, verdicts: shutdown, lastRan: 130, from: 160},
+		"only an announcement was seen":   {cause: proof, verdicts: shutdown, from: 600},
 	} {
-		s, tracker := withOutage(ledger.Outage{From: at(600), Noticed: at(600), Cause: tt.cause, Migrating: tt.migrating})
-		s.Decisions = tt.decisions
-		for _, l := range tt.seen {
-			tracker.Observe("a", lastalive.HelperHeartbeat, l)
+		t.Run(name, func(t *testing.T) {
+			s, tracker := withOutage(ledger.Outage{From: at(600), Noticed: at(600), Cause: tt.cause})
+			s.Decisions = verdicts(tt.verdicts)
+			for _, l := range tt.seen {
+				tracker.Observe("a", lastalive.HelperHeartbeat, l)
+			}
+			if tt.wrote > 0 {
+				tracker.ObserveWrite("a", "1", at(tt.wrote))
+			}
+			if tt.stamp.Boot != "" {
+				tracker.AddStamp("a", tt.stamp)
+			}
+			wantBeginnings(t, s, Evidence{Seen: tracker, MasterSince: at(tt.masterSince)}, tt.lastRan, tt.from)
+			// A master that has seen nothing keeps the record.
+			wantBeginnings(t, s, Evidence{Seen: new(lastalive.Tracker), MasterSince: at(601)}, tt.lastRan, tt.from)
+		})
+	}
+}
+
+func TestOutageDoesNotBeginBeforeTheLastOneEnded(t *testing.T) {
+	s, tracker := withOutage(ledger.Outage{From: at(600), Noticed: at(600), Cause: ledger.FreedByGone})
+	vm := s.VMs["v"]
+	vm.Outages = []ledger.Outage{{Until: at(300), To: "a"}, vm.Outages[0]}
+	for _, l := range append([]lastalive.Stamp{listing("1", 100, "v")}, withoutVMs(101, 102)...) {
+		tracker.Observe("a", lastalive.Report, l)
+	}
+	wantBeginnings(t, s, Evidence{Seen: tracker}, 300, 600)
+}
+
+func TestOutageDuringAnUpgradeHasOneBeginning(t *testing.T) {
+	for missing, want := range map[int]ledger.Outage{103: {From: at(100), Dated: true}, 400: {From: at(400)}} {
+		s, tracker := withOutage(ledger.Outage{From: at(50), Noticed: at(600), Cause: ledger.FreedByReboot})
+		s.Level = ledger.MinLevel
+		tracker.Observe("a", lastalive.HelperHeartbeat, listing("1", 100, "v"))
+		tracker.Observe("a", lastalive.HelperHeartbeat, listing("1", missing))
+		apply(t, s, CorrectStartTimes(s, Evidence{Seen: tracker}, at(601)))
+		o := s.VMs["v"].Outages[0]
+		if !o.From.Equal(want.From) || o.Dated != want.Dated || !o.LastRan.IsZero() || len(CorrectStartTimes(s, Evidence{Seen: tracker}, at(602))) > 0 {
+			t.Errorf("missing at %d: %+v, want %+v and no further change", missing, o, want)
 		}
-		if tt.wrote > 0 {
-			tracker.ObserveWrite("a", "1", at(tt.wrote))
-		}
-		if tt.stamp.Boot != "" {
-			tracker.AddStamp("a", tt.stamp)
-		}
-		apply(t, s, CorrectStartTimes(s, tracker, at(601)))
-		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(CorrectStartTimes(s, tracker, at(602))) > 0 {
-			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(tt.from), tt.dated)
+	}
+}
+
+func TestOutageSaysWhetherItWaitedForAMaster(t *testing.T) {
+	for masterBack, want := range map[int]bool{50: false, 590: true, 700: false} {
+		s, tracker := withOutage(ledger.Outage{LastRan: at(100), From: at(101), Noticed: at(600), Until: at(610), To: "b", Cause: ledger.FreedByReboot})
+		apply(t, s, CorrectStartTimes(s, Evidence{Seen: tracker, ClusterSince: at(masterBack)}, at(710)))
+		if got := s.VMs["v"].Outages[0].NoMaster; got != want {
+			t.Errorf("a master again at %d: got %t", masterBack, got)
 		}
 	}
 }
@@ -124,64 +188,6 @@ func TestOutageEndsWithTheFirstReportOfTheVM(t *testing.T) {
 		apply(t, s, CorrectEndTimes(s, tracker, at(121)))
 		if o := s.VMs["v"].Outages[0]; !o.Until.Equal(at(tt.until)) || !o.From.Equal(at(100)) || len(CorrectEndTimes(s, tracker, at(122))) > 0 {
 			t.Errorf("%s: %+v, want it until %s, and no further change", name, o, at(tt.until))
-		}
-	}
-}
-
-// The ledger counts an outage from the announcement of a shutdown, but a host may then run its VMs for minutes.
-func TestLowerBoundExcludesTimeInWhichTheVMRan(t *testing.T) {
-	for name, tt := range map[string]struct {
-		seen      []lastalive.Stamp
-		stamp     lastalive.Stamp
-		migrating bool
-		from      int
-	}{
-		"during a migration":  {seen: []lastalive.Stamp{listing("1", 100, "v"), listing("1", 160, "v")}, migrating: true, from: 160},
-		"while nobody looked": {seen: []lastalive.Stamp{listing("1", 130, "v"), listing("1", 160)}, from: 160},
-		"never seen":          {migrating: true, from: 200},
-		"never seen, and gone by the host's last stamp": {stamp: listing("1", 160), from: 165},
-	} {
-		s, tracker := withOutage(ledger.Outage{From: at(100), Noticed: at(200), Cause: ledger.FreedByReboot, Migrating: tt.migrating})
-		s.Decisions = []ledger.Decision{{At: at(100), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
-		for _, l := range tt.seen {
-			tracker.Observe("a", lastalive.HelperHeartbeat, l)
-		}
-		if tt.stamp.Boot != "" {
-			tracker.AddStamp("a", tt.stamp)
-		}
-		apply(t, s, CorrectStartTimes(s, tracker, at(201)))
-		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated || len(CorrectStartTimes(s, tracker, at(202))) > 0 {
-			t.Errorf("%s: %+v, want a lower bound from %s, and no further change", name, o, at(tt.from))
-		}
-	}
-}
-
-// A host announced its shutdown at 100, and its VM was freed at 200. The master did not see the VM stop.
-func TestAnnouncedShutdownDoesNotShowThatAVMWasDown(t *testing.T) {
-	type seen = []lastalive.Stamp
-	for name, tt := range map[string]struct {
-		seen                      seen
-		announced, recorded, from int
-		restarted                 int // when the VM's previous outage ended
-	}{
-		"heartbeats without a full list":   {seen: seen{{Boot: "1", At: at(198)}}, announced: 100, recorded: 100, from: 200},
-		"listed only before":               {seen: seen{listing("1", 90, "v"), listing("1", 160)}, announced: 100, recorded: 100, from: 160},
-		"the next boot was seen":           {seen: seen{{Boot: "1", At: at(150)}, listing("2", 180)}, announced: 100, recorded: 100, from: 180},
-		"an older incident":                {announced: 100, recorded: 50, from: 200},
-		"restarted during the shutdown":    {announced: 100, restarted: 102, recorded: 102, from: 200},
-		"another master has corrected it":  {announced: 100, recorded: 160, from: 160},
-		"announced after the VM was freed": {announced: 201, recorded: 100, from: 100},
-	} {
-		s, tracker := withOutage(ledger.Outage{From: at(tt.recorded), Noticed: at(200), Cause: ledger.FreedByProof})
-		s.Decisions = []ledger.Decision{{At: at(tt.announced), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
-		vm := s.VMs["v"]
-		vm.Outages = []ledger.Outage{{Until: at(tt.restarted), To: "a", Dated: true}, vm.Outages[0]}
-		for _, l := range tt.seen {
-			tracker.Observe("a", lastalive.HelperHeartbeat, l)
-		}
-		apply(t, s, CorrectStartTimes(s, tracker, at(201)))
-		if o := s.VMs["v"].Outages[1]; !o.From.Equal(at(tt.from)) || o.Dated || len(CorrectStartTimes(s, tracker, at(202))) > 0 {
-			t.Errorf("%s: from %s, dated %t; want a lower bound from %s, and no further change", name, o.From, o.Dated, at(tt.from))
 		}
 	}
 }
@@ -239,19 +245,6 @@ func TestOnlyIncidentsWithConsequencesAreReported(t *testing.T) {
 	}
 }
 
-func TestPausedCopyOfAMigrationDoesNotCountAsRunning(t *testing.T) {
-	var tracker lastalive.Tracker
-	inv := haven.Inventory{VMs: []haven.VMInfo{{ID: "v", State: haven.VMRunning}}}
-	for second := 100; second < 200; second++ {
-		tracker.Observe("a", lastalive.Report, listing("1", second, lastalive.Running(&inv)...))
-		tracker.Observe("a", lastalive.AgentHeartbeat, listing("1", second, "v"))
-		inv.VMs[0].State, inv.VMs[0].Reason = haven.VMPaused, "migration"
-	}
-	if p := tracker.VMStopPeriod("a", "1", "v", at(195)); !p.LastSeen.Equal(at(100)) {
-		t.Errorf("last seen at %s, want %s", p.LastSeen, at(100))
-	}
-}
-
 // The VM stopped at 100. It ran again while this agent was not the master, and so got no reports.
 func TestStopBeforeASilenceDoesNotDateALaterOutage(t *testing.T) {
 	for name, lastHeartbeat := range map[string]int{"without a store": 0, "with heartbeats": 195} {
@@ -264,7 +257,7 @@ func TestStopBeforeASilenceDoesNotDateALaterOutage(t *testing.T) {
 			want = at(lastHeartbeat)
 			tracker.Observe("a", lastalive.AgentHeartbeat, listing("1", lastHeartbeat, "v"))
 		}
-		if p := tracker.VMStopPeriod("a", "1", "v", at(190)); !p.LastSeen.Equal(want) {
+		if p := tracker.VMStopPeriod("a", "1", "v", at(190), at(200)); !p.LastSeen.Equal(want) {
 			t.Errorf("%s: last seen at %s, want %s", name, p.LastSeen, want)
 		}
 	}
@@ -276,72 +269,22 @@ func TestDelayedReportDoesNotDateAnOutage(t *testing.T) {
 	delayed := seen{listing("1", 100, "v"), listing("1", 120, "v"), listing("1", 122)}
 	for name, tt := range map[string]struct {
 		reports, heartbeats seen
-		from                int
-		dated               bool
+		lastRan, from       int
 	}{
-		"heartbeats show the crash": {delayed, append(seen{listing("1", 105, "v")}, withoutVMs(106, 122)...), 105, true},
-		"without a store":           {delayed, nil, 122, false},
-		"two delayed reports":       {seen{delayed[0], delayed[1], delayed[1], delayed[2]}, nil, 122, false},
-		"it crashes only later":     {seen{delayed[0], delayed[1], listing("1", 121, "v"), delayed[2]}, nil, 121, true},
+		"heartbeats show the crash": {delayed, append(seen{listing("1", 105, "v")}, withoutVMs(106, 122)...), 105, 106},
+		"without a store":           {delayed, nil, 100, 122},
+		"two delayed reports":       {seen{delayed[0], delayed[1], delayed[1], delayed[2]}, nil, 100, 122},
+		"it crashes only later":     {seen{delayed[0], delayed[1], listing("1", 121, "v"), delayed[2]}, nil, 121, 122},
 	} {
-		s, tracker := withOutage(ledger.Outage{From: at(122), Noticed: at(122), Cause: ledger.FreedByGone})
-		for _, l := range tt.reports {
-			tracker.Observe("a", lastalive.Report, l)
-		}
-		for _, l := range tt.heartbeats {
-			tracker.Observe("a", lastalive.AgentHeartbeat, l)
-		}
-		apply(t, s, CorrectStartTimes(s, tracker, at(123)))
-		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated {
-			t.Errorf("%s: from %s, dated %t; want %s, %t", name, o.From, o.Dated, at(tt.from), tt.dated)
-		}
-	}
-}
-
-// A host announced its shutdown at 100. The next master saw the VM at 103, and then stalled.
-// Later it found a newer heartbeat of unknown age.
-func TestPartlyObservedShutdownIsDatedOnlyByItsStamp(t *testing.T) {
-	for name, tt := range map[string]struct {
-		stamp       lastalive.Stamp
-		found, from int
-		dated       bool
-	}{
-		"the host ran on":       {found: 150, from: 150},
-		"its stamp has the end": {stamp: listing("1", 120, "v"), found: 150, from: 120, dated: true},
-		"an earlier stall":      {found: 90, from: 103, dated: true},
-	} {
-		s, tracker := withOutage(ledger.Outage{From: at(100), Noticed: at(200), Cause: ledger.FreedByProof})
-		s.Decisions = []ledger.Decision{{At: at(100), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
-		tracker.Observe("a", lastalive.AgentHeartbeat, listing("1", 103, "v"))
-		tracker.ObserveUndated("a", "1", at(tt.found))
-		if tt.stamp.Boot != "" {
-			tracker.AddStamp("a", tt.stamp)
-		}
-		apply(t, s, CorrectStartTimes(s, tracker, at(201)))
-		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(CorrectStartTimes(s, tracker, at(202))) > 0 {
-			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(tt.from), tt.dated)
-		}
-	}
-}
-
-// Heartbeats list a VM until 100, also if a migration has left it paused. Its host's reboot is noticed at 200.
-func TestListingBeforeTheEndOfAMigrationDoesNotDateAnOutage(t *testing.T) {
-	for name, tt := range map[string]struct {
-		latest ledger.Migration
-		dated  bool
-	}{
-		"it ended before the listing":     {ledger.Migration{Result: ledger.MoveFailed, BegunAt: at(80), EndedAt: at(90)}, true},
-		"it ended when the host was off":  {ledger.Migration{Result: ledger.MoveLost, BegunAt: at(80), EndedAt: at(102)}, false},
-		"a later one replaced its record": {ledger.Migration{Result: ledger.MoveDone, BegunAt: at(210), EndedAt: at(215)}, false},
-		"a later one is under way":        {ledger.Migration{BegunAt: at(210)}, false},
-	} {
-		s, tracker := withOutage(ledger.Outage{From: at(98), Noticed: at(200), Cause: ledger.FreedByReboot})
-		s.Decisions = []ledger.Decision{{At: at(98), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
-		s.VMs["v"].Migration = &tt.latest
-		tracker.Observe("a", lastalive.AgentHeartbeat, listing("1", 100, "v"))
-		apply(t, s, CorrectStartTimes(s, tracker, at(220)))
-		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(100)) || o.Dated != tt.dated || len(CorrectStartTimes(s, tracker, at(221))) > 0 {
-			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(100), tt.dated)
-		}
+		t.Run(name, func(t *testing.T) {
+			s, tracker := withOutage(ledger.Outage{From: at(122), Noticed: at(122), Cause: ledger.FreedByGone})
+			for _, l := range tt.reports {
+				tracker.Observe("a", lastalive.Report, l)
+			}
+			for _, l := range tt.heartbeats {
+				tracker.Observe("a", lastalive.AgentHeartbeat, l)
+			}
+			wantBeginnings(t, s, Evidence{Seen: tracker}, tt.lastRan, tt.from)
+		})
 	}
 }

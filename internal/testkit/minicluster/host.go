@@ -253,8 +253,9 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	d = agent.Deps{
 		Config: cmp.Or(h.ownConfig.Load(), c.config), Host: h.ID, Boot: boot, Version: "demo", Net: c.Net.Stack(h.Addr), Credentials: h.creds,
 		GossipKeys: []cluster.Key{c.key}, Raft: election.DirStorage(filepath.Join(dir, "raft")),
-		Journal: orders, Room: orders.Room, Space: fakehost.Space, Departures: departures.In(dir), LastAlive: lastalive.In(dir),
-		Helper: h.askHelper, Boottime: bootClock(), Metrics: prom.NewMetrics(), Log: log,
+		Journal: orders, Room: orders.Room, Space: fakehost.Space, Departures: departures.In(dir),
+		LastAlive: poweredStamps{lastalive.In(dir), h, boot},
+		Helper:    h.askHelper, Boottime: bootClock(), Metrics: prom.NewMetrics(), Log: log,
 		Taken:      vms.AutostartFile(filepath.Join(dir, "taken-over.json")),
 		Recordings: flight.Dir(filepath.Join(dir, "flight")),
 	}

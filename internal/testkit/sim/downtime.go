@@ -30,7 +30,26 @@ type vmRun struct {
 type uptime struct {
 	runs []vmRun
 	// reporting has the periods in which each host could tell a working master about its VMs.
-	reporting map[haven.HostID][][2]time.Duration
+	reporting map[haven.HostID]periods
+	// processes has the periods in which a host had a process of a VM, even a paused one. A pause is no outage.
+	processes map[vmOnHost]periods
+}
+
+type vmOnHost struct {
+	vm   haven.VMID
+	host haven.HostID
+}
+
+// periods has the first and the last sample of each period in which something held, oldest first.
+type periods [][2]time.Duration
+
+// with returns the periods with one more sample.
+func (p periods) with(now time.Duration) periods {
+	if len(p) == 0 || now-p[len(p)-1][1] > sampleEvery {
+		return append(p, [2]time.Duration{now, now})
+	}
+	p[len(p)-1][1] = now
+	return p
 }
 
 func (u *uptime) follow(e Event) {
@@ -48,19 +67,21 @@ func (u *uptime) follow(e Event) {
 	}
 }
 
-func (u *uptime) sample(hosts []*Host, all []hostSample, now time.Duration) {
+// sample records what the hosts have, and which of them can report. On lossy links none surely can.
+func (u *uptime) sample(hosts []*Host, all []hostSample, lossy bool, now time.Duration) {
 	master := slices.IndexFunc(all, func(s hostSample) bool { return s.backed })
 	if u.reporting == nil {
-		u.reporting = map[haven.HostID][][2]time.Duration{}
+		u.reporting, u.processes = map[haven.HostID]periods{}, map[vmOnHost]periods{}
 	}
 	for i, s := range all {
-		if master < 0 || !s.agent || s.frozen || s.libHung || !s.talks[master] {
-			continue
+		host := hosts[i].ID
+		for _, vm := range s.vms {
+			key := vmOnHost{vm, host}
+			u.processes[key] = u.processes[key].with(now)
 		}
-		if p := u.reporting[hosts[i].ID]; len(p) > 0 && now-p[len(p)-1][1] <= sampleEvery {
-			p[len(p)-1][1] = now
-		} else {
-			u.reporting[hosts[i].ID] = append(p, [2]time.Duration{now, now})
+		agentWorks := s.agent && !s.frozen && !s.libHung
+		if agentWorks && !lossy && master >= 0 && s.talks[master] {
+			u.reporting[host] = u.reporting[host].with(now)
 		}
 	}
 }
@@ -93,12 +114,25 @@ func (u *uptime) ranUntil(vm haven.VMID, by time.Duration) (last time.Duration) 
 	return last
 }
 
+// endedAt returns when a host last had a process of a VM, up to a given time.
+func (u *uptime) endedAt(vm haven.VMID, host haven.HostID, by time.Duration) (last time.Duration) {
+	if r, ok := u.lastRun(vm, host, by); ok {
+		last = min(cmp.Or(r.until, by), by)
+	}
+	for _, p := range u.processes[vmOnHost{vm, host}] {
+		if p[0] <= by {
+			last = max(last, min(p[1], by))
+		}
+	}
+	return last
+}
+
 // checkDowntime compares every recorded outage with what happened to its VM (P9).
 func (c *Cluster) checkDowntime() {
 	recorded := map[haven.VMID][]ledger.Outage{}
 	c.Ledger(func(s *ledger.State) {
-		for id, vm := range s.VMs {
-			recorded[id] = slices.Clone(vm.Outages)
+		for _, id := range slices.Concat(s.VMIDs(), s.RecordedIDs()) {
+			recorded[id] = slices.Clone(s.RecordOf(id).Outages)
 		}
 	})
 	k := c.check
@@ -108,23 +142,27 @@ func (c *Cluster) checkDowntime() {
 		var earliest time.Duration
 		for _, o := range recorded[id] {
 			if wrong := k.uptime.wrong(id, o, c.begun, earliest); wrong != "" {
-				k.broken("P9", "the outage of %s on %s (%s) counts from %s, but %s", shortVM(id), o.Host, o.Cause, o.From.Sub(c.begun), wrong)
+				k.broken("P9", "the outage of %s on %s (%s) is said to begin between %s and %s, but %s",
+					shortVM(id), o.Host, o.Cause, o.Start().Sub(c.begun), o.From.Sub(c.begun), wrong)
 			}
 			earliest = o.Until.Sub(c.begun)
 		}
 	}
 }
 
-// wrong says how an outage differs from the truth. It cannot begin before earliest, where the last one ended.
-// A VM that runs on a host which nobody hears counts as down.
+// wrong says how an outage differs from the truth. The true beginning must lie between the two recorded ones. It is when
+// the VM's process ended or its host went out of sight, and not before earliest, where the last outage ended.
 func (u *uptime) wrong(vm haven.VMID, o ledger.Outage, zero time.Time, earliest time.Duration) string {
-	from, noticed, until := o.From.Sub(zero), o.Noticed.Sub(zero), o.Until.Sub(zero)
+	lastRan, from := o.Start().Sub(zero), o.From.Sub(zero)
+	noticed, until := o.Noticed.Sub(zero), o.Until.Sub(zero)
+	if lastRan > from {
+		return "these are in the wrong order"
+	}
+	if ended := u.endedAt(vm, o.Host, noticed); !o.StartUnknown() && lastRan > max(ended, earliest)+downtimeSlack {
+		return fmt.Sprintf("the VM stopped at %s", ended)
+	}
 	if r, ok := u.lastRun(vm, o.Host, noticed); ok && r.boot == o.Boot {
-		stopped := min(cmp.Or(r.until, noticed), noticed)
-		switch {
-		case o.Dated && from > max(u.ranUntil(vm, noticed), earliest)+downtimeSlack:
-			return fmt.Sprintf("the VM stopped at %s, and it is not marked as a lower bound", stopped)
-		case u.reported(o.Host, max(from, r.from), stopped) > downtimeSlack:
+		if stopped := min(cmp.Or(r.until, noticed), noticed); u.reported(o.Host, max(from, r.from), stopped) > downtimeSlack {
 			return fmt.Sprintf("the VM ran in view of the master until %s", stopped)
 		}
 	}

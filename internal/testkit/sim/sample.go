@@ -51,7 +51,8 @@ func (c *Cluster) sampling() {
 type hostSample struct {
 	power, agent, helper, frozen bool
 	libHung                      bool
-	talks                        []bool // whether it reaches each host
+	talks                        []bool       // whether it reaches each host
+	vms                          []haven.VMID // that have a process
 	term                         haven.Term
 	leads, backed                bool // backed means that it is master and reaches most voters
 	ledger                       *ledger.Store
@@ -65,6 +66,7 @@ func (h *Host) sample() hostSample {
 	for i, other := range h.c.hosts {
 		s.talks[i] = h.c.net.Talks(h.Addr, other.Addr)
 	}
+	s.vms = h.Machine.Present()
 	s.ledger = h.ledgerCopy()
 	if term, leads := h.leads(); leads && !s.frozen {
 		s.term, s.leads, s.backed = term, true, h.reachesMostVoters(s.talks)
@@ -82,9 +84,7 @@ func (k *checker) sample() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.c.Now()
-	if !lossy {
-		k.uptime.sample(k.c.hosts, all, now)
-	}
+	k.uptime.sample(k.c.hosts, all, lossy, now)
 	anyStore, newcomer := false, k.newcomer()
 	for i, h := range k.c.hosts {
 		s := &all[i]

@@ -4,8 +4,8 @@ package mutants
 func recordMutants() []mutant {
 	return []mutant{
 		{
-			name: "a lower bound passes for the true downtime", promise: "P9", file: "internal/recovery/outage/date.go",
-			old: "return down, false", new: "return down, true", tests: "internal/recovery/outage", only: "TestOutageStartIsDatedFromTheEvidence",
+			name: "the first sign of an outage passes for the last sign of life", promise: "P9", file: "internal/recovery/outage/date.go",
+			old: "earlier(later(lastRan, previousEnd), o.From)", new: "o.From", tests: "internal/recovery/outage", only: "TestOutageStartIsDatedFromTheEvidence",
 		},
 		{
 			name: "an incident is announced without being committed", promise: "P9", file: "internal/agent/core/notices/commit.go",

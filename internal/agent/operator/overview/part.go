@@ -4,7 +4,9 @@ package overview
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
@@ -77,12 +79,24 @@ func (o *Overview) Routes() []api.Route {
 			Serve:   o.d.Audit.AtMasterOrLastKnown(func(*api.Call, *ledger.Store) (any, error) { return o.stores(), nil }),
 		},
 		{
-			Pattern: "GET " + client.PathDowntime, Access: api.AccessViewer, Answer: client.Downtime{}, Errors: []int{http.StatusNotFound, http.StatusConflict},
-			Summary: "Returns the latest outages of each protected VM.",
-			Query:   []api.Param{{Name: "vm", Description: "Only this VM, by name or UUID.", Example: "web-01"}},
-			Serve: func(ctx context.Context, c *api.Call) (any, error) {
-				return o.d.Audit.AtMaster(func(bool) (any, error) { return o.downtime(c.Query("vm")) })(ctx, c)
+			Pattern: "GET " + client.PathDowntime, Access: api.AccessViewer, Answer: client.Downtime{}, Serve: o.serveDowntime,
+			Summary: "Returns the recorded outages of each protected VM, and its availability in a period.",
+			Errors:  []int{http.StatusBadRequest, http.StatusNotFound, http.StatusConflict},
+			Query: []api.Param{
+				{Name: "vm", Description: "Only this VM, by name or UUID.", Example: "web-01"},
+				{Name: "since", Description: "The period: its length in days or hours, or its first day in UTC.", Example: "90d"},
 			},
 		},
 	}
+}
+
+func (o *Overview) serveDowntime(ctx context.Context, c *api.Call) (any, error) {
+	var since time.Time
+	if period := c.Query("since"); period != "" {
+		var err error
+		if since, err = client.ParseSince(period, time.Now()); err != nil {
+			return nil, api.BadRequest(fmt.Errorf("since: %w", err))
+		}
+	}
+	return o.d.Audit.AtMaster(func(bool) (any, error) { return o.d.Views.Downtime(c.Query("vm"), since) })(ctx, c)
 }

@@ -40,7 +40,7 @@ func (r *viewBuilder) failureSummary(f outage.Failure) client.Summary {
 // or that stopped its guests for a long reboot.
 func rebootIncident(down ...outage.Affected) client.Incident {
 	first := down[0]
-	in := client.Incident{Host: first.Host, Boot: first.Boot, Step: haven.StepClosed, OpenedAt: first.From, Proof: &haven.Proof{Kind: haven.ProofReboot}}
+	in := client.Incident{Host: first.Host, Boot: first.Boot, Step: haven.StepClosed, OpenedAt: first.Start(), Proof: &haven.Proof{Kind: haven.ProofReboot}}
 	if first.Cause == ledger.FreedByHostShutdown {
 		in.Verdict = haven.VerdictShutdown
 	}

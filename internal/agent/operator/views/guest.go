@@ -68,7 +68,7 @@ func failingGuestViews(s *ledger.State, in *recovery.Input, cfg *recovery.Config
 	for _, g := range recovery.FailingGuests(s, in, cfg) {
 		v := client.VM{VM: g.VM, Name: g.Name, Owner: g.Host, Guest: guestView(&g)}
 		if g.Reason == gueststatus.Crashes {
-			v.Crashes = crashesSince(s.VMs[g.VM], now.Add(-summary.RecentWindow))
+			v.Crashes = crashesSince(s, s.VMs[g.VM], now.Add(-summary.RecentWindow))
 		}
 		all = append(all, v)
 	}

@@ -83,6 +83,7 @@ func (r *viewBuilder) bareIncident(in *ledger.Incident) client.Incident {
 		Outcome: in.Outcome, Proof: in.Proof, Dropped: in.Dropped, Response: in.Response, PartialProof: in.PartialProof, VMs: r.incidentVMs(in), Stopped: r.stoppedVMs(in),
 		ActionRequired: actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Incident == in.ID }),
 	}
+	v.Cause = in.Cause
 	v.PoweredOffBy, v.BMCLost, v.StaysOff = poweredOffBy(r.s, in), in.BMCLost, in.StaysOff
 	switch {
 	case in.PowerOn == nil || in.SwitchingOn():
@@ -116,9 +117,7 @@ func (r *viewBuilder) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 		all = append(all, v)
 	}
 	for _, vm := range recovery.AwaitingProof(r.s, in) {
-		all = append(all, client.IncidentVM{
-			VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold, AwaitsProof: true,
-		})
+		all = append(all, r.awaitingVM(vm))
 	}
 	slices.SortFunc(all, byName)
 	return all
@@ -132,7 +131,7 @@ func freedVM(vm *ledger.VM, id haven.IncidentID) client.IncidentVM {
 	}
 	if i := slices.IndexFunc(vm.Outages, func(o ledger.Outage) bool { return o.Incident == id && o.Boot != "" }); i >= 0 {
 		o := vm.Outages[i]
-		v.DownSince, v.AtLeast = o.From, !o.Dated
+		v = withBeginning(v, o)
 		orderReplaced := v.Target == "" && o.To != ""
 		if orderReplaced || o.EndedByStop() {
 			v.Hold = haven.Hold{}
@@ -170,7 +169,7 @@ func (r *viewBuilder) incidentOf(v client.VM) *client.Incident {
 	if h := r.s.Hosts[v.Owner]; newest == nil && h != nil && v.Phase != string(ledger.PhaseFreed) && v.Desired != string(ledger.DesiredStopped) {
 		newest = r.s.Incidents[h.Incident]
 	}
-	if vm := r.s.VMs[v.VM]; newest == nil && vm != nil {
+	if vm := r.s.RecordOf(v.VM); newest == nil && vm != nil {
 		if in := r.lastHostFailure(vm); in != nil || vm.Order == nil {
 			return in
 		}

@@ -38,9 +38,7 @@ func (r *viewBuilder) clusterOutage(c *ledger.ClusterOutage) client.Incident {
 		in.VMs = append(in.VMs, withGuestAfter(withOutage(incidentVM(a.VM), a.Outage), a.VM, a.Outage))
 	}
 	for _, vm := range unproved {
-		v := incidentVM(vm)
-		v.AwaitsProof = true
-		in.VMs = append(in.VMs, v)
+		in.VMs = append(in.VMs, r.awaitingVM(vm))
 	}
 	slices.SortFunc(in.VMs, byName)
 	return in
@@ -64,9 +62,27 @@ func byName(a, b client.IncidentVM) int {
 	return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
 }
 
+// withBeginning adds when a VM went down.
+func withBeginning(v client.IncidentVM, o ledger.Outage) client.IncidentVM {
+	v.DownSince, v.DownBy = o.Start(), o.From
+	v.AtLeast = o.StartUnknown()
+	v.NoMaster = o.NoMaster
+	return v
+}
+
+// awaitingVM returns the view of a VM that cannot restart before its host is confirmed off.
+func (r *viewBuilder) awaitingVM(vm *ledger.VM) client.IncidentVM {
+	v := incidentVM(vm)
+	v.AwaitsProof = true
+	if o, presumed := r.presumedOutage(vm); presumed {
+		return withBeginning(v, o)
+	}
+	return v
+}
+
 // withOutage adds when a VM went down, and where and when it ran again.
 func withOutage(v client.IncidentVM, o ledger.Outage) client.IncidentVM {
-	v.DownSince, v.AtLeast = o.From, !o.Dated
+	v = withBeginning(v, o)
 	if o.To != "" {
 		v.Status, v.ReportedAt, v.Target = haven.OrderStarted, o.Until, o.To
 	}

@@ -100,6 +100,11 @@ func (vw *Views) VM(name string) (any, error) {
 	vw.withBuilder(func(r *viewBuilder) {
 		s := r.s
 		out.Summary = r.facts.OfVM(vm, r.incidentOf(vm))
+		if record := s.RecordOf(vm.VM); record != nil {
+			if d := r.downtime(record, time.Time{}); len(d.Outages) > 0 {
+				out.Downtime = &d
+			}
+		}
 		known := s.VMs[vm.VM]
 		if known == nil || known.Unprotected {
 			known = &ledger.VM{ID: vm.VM}

@@ -16,7 +16,7 @@ import (
 // addTrouble adds two problems to a VM's view that neither its state nor a hold shows: that it crashed
 // recently, and that its host failed while the VM was saved (suspended to disk).
 func addTrouble(v *client.VM, s *ledger.State, vm *ledger.VM, now time.Time) {
-	if v.Crashes = crashesSince(vm, now.Add(-summary.RecentWindow)); v.Crashes != nil {
+	if v.Crashes = crashesSince(s, vm, now.Add(-summary.RecentWindow)); v.Crashes != nil {
 		v.CrashesText = summary.Facts{Now: now}.CrashClause(*v.Crashes)
 	}
 	if vm.Saved() && !vm.Save.HostLost.IsZero() && !s.OptedOut(vm.ID) {
@@ -33,13 +33,13 @@ func addTrouble(v *client.VM, s *ledger.State, vm *ledger.VM, now time.Time) {
 }
 
 // crashesSince counts a VM's unexpected stops after a time. It returns nil for none.
-func crashesSince(vm *ledger.VM, since time.Time) (c *client.Crashes) {
+func crashesSince(s *ledger.State, vm *ledger.VM, since time.Time) (c *client.Crashes) {
 	for _, o := range vm.Outages {
 		if o.Cause != ledger.FreedByGone || o.From.Before(since) {
 			continue
 		}
 		if c == nil {
-			c = &client.Crashes{First: o.From, More: len(vm.Outages) == ledger.MaxOutages && vm.Outages[0].From.After(since)}
+			c = &client.Crashes{First: o.From, More: len(vm.Outages) == s.OutageLimit() && vm.Outages[0].From.After(since)}
 		}
 		c.Count, c.Last, c.Host = c.Count+1, o.From, o.Host
 	}
@@ -49,7 +49,7 @@ func crashesSince(vm *ledger.VM, since time.Time) (c *client.Crashes) {
 // troubledVMs returns short views of the VMs that crashed recently or were left saved, by name.
 func (r *viewBuilder) troubledVMs() (all []client.VM) {
 	for id, vm := range r.s.VMs {
-		if len(vm.Outages) == 0 && !vm.Saved() {
+		if vm.Unprotected || (len(vm.Outages) == 0 && !vm.Saved()) {
 			continue
 		}
 		v := client.VM{VM: id, Name: vm.Name, Owner: vm.Owner, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Hold: vm.Hold}
@@ -86,5 +86,5 @@ func (r *viewBuilder) crashesAfter(in *ledger.Incident, vm *ledger.VM) *client.C
 	if r.facts.Now.Sub(in.OpenedAt) > summary.RecentWindow {
 		return nil
 	}
-	return crashesSince(vm, in.OpenedAt)
+	return crashesSince(r.s, vm, in.OpenedAt)
 }

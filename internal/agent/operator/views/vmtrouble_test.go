@@ -25,7 +25,7 @@ func TestCrashesShowForAnHour(t *testing.T) {
 		for _, s := range f.OfCluster(client.Status{Armed: true}, nil, nil) {
 			status += s.Happened
 		}
-		crashes := (&viewBuilder{facts: f}).crashesAfter(&ledger.Incident{OpenedAt: begin}, vm)
+		crashes := (&viewBuilder{s: ledger.New(""), facts: f}).crashesAfter(&ledger.Incident{OpenedAt: begin}, vm)
 		incident := f.OfIncident(client.Incident{Proof: &haven.Proof{}, VMs: []client.IncidentVM{{Name: "db", Phase: "owned", Crashes: crashes}}})
 		for where, text := range map[string]string{"vms": v.CrashesText, "explain": f.OfVM(v, nil).Happened, "status": status, "incident": incident.Affected} {
 			if strings.Contains(text, "crashed 5 times in 28 s, last on h2") != want {

@@ -153,15 +153,14 @@ func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duratio
 // the master, it can then tell when an outage began.
 func (lp *Loop) trackHeartbeats(now time.Time, snaps []storagebeat.Snapshot) {
 	track := func(host haven.HostID, from lastalive.Source, v *storagebeat.View) {
-		switch b := &v.Heartbeat; {
-		case v.Undated:
-			lp.d.Evidence.LastAlive.ObserveUndated(host, b.Boot, now.Add(-v.Age))
-		case v.Moving == haven.Yes:
-			// The first heartbeat on a store after a silence is a sign of life, but its list of VMs has no known time.
-			mayHaveHung := v.Gap > max(lastalive.Interval, 2*b.Interval+time.Second)
-			stamp := lastalive.Stamp{Boot: b.Boot, At: now.Add(-v.Age - v.Late), VMs: b.VMs, Complete: b.Complete && !mayHaveHung}
-			lp.d.Evidence.LastAlive.Observe(host, from, stamp)
+		if v.Undated || v.Moving != haven.Yes {
+			return
 		}
+		b := &v.Heartbeat
+		// The first heartbeat on a store after a silence is a sign of life, but its list of VMs has no known time.
+		mayHaveHung := v.Gap > max(lastalive.Interval, 2*b.Interval+time.Second)
+		stamp := lastalive.Stamp{Boot: b.Boot, At: now.Add(-v.Age - v.Late), VMs: b.VMs, Complete: b.Complete && !mayHaveHung}
+		lp.d.Evidence.LastAlive.Observe(host, from, stamp)
 	}
 	for _, snap := range snaps {
 		for i := range snap.Hosts {
