@@ -71,20 +71,41 @@ func (p *Predictor) Forecaster(o PlanningInput, failed []haven.HostID) *Forecast
 	for _, h := range p.candidatesAfter(o.Hosts, failed) {
 		f.hosts[h.ID] = h
 	}
-	awaited := awaitedNames(p.s)
-	f.excerpt = p.s.Excerpt(func(vm *ledger.VM) bool {
-		switch {
-		case vm.Phase == ledger.PhaseFreed:
-			return true
-		case slices.Contains(failed, vm.Owner):
-			return f.vms[vm.ID] != nil
-		case len(p.s.DeclaredGroups(vm)) > 0, awaited[vm.Name], awaited[string(vm.ID)]:
-			return true
-		default: // A VM that its host reports affects other VMs only through that report.
-			return vm.Phase == ledger.PhaseOrdered || (vm.RunsOrStarts() && in.Hosts[vm.Owner].CurrentInventory().Has(vm.ID) == haven.No)
-		}
-	})
+	f.excerpt = p.s.Excerpt(f.affectsRestarts(p.s))
 	return f
+}
+
+// affectsRestarts returns a predicate for the VMs whose records the restarts would read. Any other VM affects them only
+// through its host's report.
+func (f *Forecaster) affectsRestarts(s *ledger.State) func(*ledger.VM) bool {
+	down := ledger.State{VMs: map[haven.VMID]*ledger.VM{}, Overrides: s.Overrides}
+	groups := map[string]bool{}
+	for id, vm := range s.VMs {
+		if f.vms[id] != nil || vm.Phase == ledger.PhaseFreed {
+			down.VMs[id] = vm
+			for _, g := range s.DeclaredGroups(vm) {
+				groups[g.Name] = true
+			}
+		}
+	}
+	awaited := awaitedNames(&down)
+	return func(vm *ledger.VM) bool {
+		switch {
+		case down.VMs[vm.ID] != nil:
+			return true
+		case slices.Contains(f.failed, vm.Owner): // It would not restart.
+			return false
+		case awaited[vm.Name], awaited[string(vm.ID)]:
+			return true
+		case slices.ContainsFunc(s.DeclaredGroups(vm), func(g haven.Group) bool { return groups[g.Name] }):
+			return true
+		case vm.CurrentCutOff() != nil: // Its host is the last choice for other guests of its network.
+			return true
+		case vm.Phase == ledger.PhaseOrdered, vm.OpenMigration() != nil: // It takes room that no report shows yet.
+			return true
+		}
+		return vm.RunsOrStarts() && f.in.Hosts[vm.Owner].CurrentInventory().Has(vm.ID) == haven.No
+	}
 }
 
 // candidatesAfter returns the planner's hosts as they would be after a failure. A host that has lost its stores gets no
@@ -135,9 +156,12 @@ func (f *Forecaster) Unplaced() (left []vmrestart.Placement, err error) {
 		return nil, err
 	}
 	for _, id := range slices.Sorted(maps.Keys(f.vms)) {
-		at := forecast.Placed[id]
-		if lacksHost := at.Hold == haven.HoldCapacity || at.Hold == haven.HoldNoHost; lacksHost && meantToFailOver(f.vms[id]) {
+		switch at := forecast.Placed[id]; {
+		case at.Host != "" || !meantToFailOver(f.vms[id]):
+		case at.Hold == haven.HoldCapacity || at.Hold == haven.HoldNoHost:
 			left = append(left, at)
+		default:
+			return nil, fmt.Errorf("the simulated restart of %s has not reached the planner", f.vms[id].Name)
 		}
 	}
 	return left, nil

@@ -45,7 +45,7 @@ func newRehearsal(f *Forecaster, s *ledger.State, releases map[haven.VMID]Releas
 		held: map[haven.VMID]bool{}, planned: map[haven.VMID]vmrestart.Placement{}, runsSince: map[haven.VMID]time.Time{},
 		result: Forecast{Placed: map[haven.VMID]vmrestart.Placement{}, Runs: map[haven.VMID]time.Duration{}},
 	}
-	r.machine.firstStep = r.now.Add(-NetworksWait) // It has the real master's knowledge, so it need not wait for any.
+	r.machine.firstStep = r.now.Add(-time.Hour) // It has the real master's knowledge, so none of a new master's waits apply.
 	r.machine.restarts.plan = r.plan
 	for _, h := range s.Hosts {
 		r.prepareHost(h)
@@ -82,7 +82,9 @@ func (r *rehearsal) prepareHost(h *ledger.Host) {
 
 // prepareVM schedules what will happen to a VM without the machine.
 func (r *rehearsal) prepareVM(vm *ledger.VM) {
-	vm.Migration, vm.Migrating = nil, false
+	if mig := vm.OpenMigration(); r.vms[vm.ID] != nil || (mig != nil && slices.Contains(r.failed, mig.To)) {
+		vm.Migration, vm.Migrating = nil, false // The failure ends it.
+	}
 	vm.Revision = ledger.VMRevision{}
 	release := r.releases[vm.ID]
 	switch {

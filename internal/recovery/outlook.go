@@ -15,8 +15,6 @@ type PlanningInput struct {
 	// VMs are those that run or are being started. The field Last of each is its current host.
 	VMs    []vmrestart.PlanVM
 	Limits vmrestart.PlanLimits
-	// StartsTotal is the most starts in flight in the whole cluster; 0: no limit.
-	StartsTotal int
 	// WaitingVMs is the number of VMs that are already waiting for a host.
 	WaitingVMs int
 	// Offline has, for each VM, the hosts on which one of its networks is down or has cut a guest off, and the reason.
@@ -48,7 +46,7 @@ func NewPlanningInputFor(s *ledger.State, in Input, cfg Config, hosts map[haven.
 }
 
 func planningInputOf(s *ledger.State, in Input, cfg Config, ids []haven.VMID) PlanningInput {
-	o := PlanningInput{Hosts: Candidates(s, in, cfg), Limits: cfg.Limits, StartsTotal: cfg.StartsTotal}
+	o := PlanningInput{Hosts: Candidates(s, in, cfg), Limits: cfg.Limits}
 	o.VMs = make([]vmrestart.PlanVM, 0, len(ids))
 	lacking := hostsLacking(in)
 	for _, id := range ids {

@@ -28,7 +28,7 @@ func TestPoisonPillCountsAsFenceDevice(t *testing.T) {
 func TestLateHeartbeatReachesRecovery(t *testing.T) {
 	cfg := config.Default(config.ProfileNormal)
 	rn := New(Deps{Config: config.NewLive(cfg), Detector: detect.New(detect.Deps{Config: config.NewLive(cfg)}).Loop}).Reconciler
-	if v := rn.HostView(time.Now(), detector.HostResult{Host: "a", MayOutlive: true}, nil); !v.Observed.LateHeartbeat {
+	if v := rn.hostView(time.Now(), detector.HostResult{Host: "a", MayOutlive: true}, nil); !v.Observed.LateHeartbeat {
 		t.Error("recovery is not informed of a heartbeat that may be newer than the proof")
 	}
 }

@@ -48,7 +48,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	}
 	for _, h := range j.Output.Hosts {
 		reports[h.Host] = rn.d.Evidence.ReportOf(h.Host)
-		v := rn.HostView(in.Now, h, reports[h.Host])
+		v := rn.hostView(in.Now, h, reports[h.Host])
 		v.Boot = j.Boots[h.Host]
 		v.Observed.VerdictOutdated = in.Now.Sub(j.At) > detect.MaxResultAge
 		j.AddHeartbeats(&v.Observed, h.Host)
@@ -81,9 +81,9 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	return in, reports
 }
 
-// HostView builds the recovery machine's view of a host from the detector's result and the host's
+// hostView builds the recovery machine's view of a host from the detector's result and the host's
 // report, which may be nil.
-func (rn *Reconciler) HostView(now time.Time, h detector.HostResult, rep *evidence.HostReport) recovery.HostView {
+func (rn *Reconciler) hostView(now time.Time, h detector.HostResult, rep *evidence.HostReport) recovery.HostView {
 	v := recovery.HostView{
 		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: rn.d.Detector.HoldOf(h.Hold), Leave: h.Left,
 		Off: h.PowerOff, MayWrite: h.MayWrite, Observed: knowledge.Observations{LateHeartbeat: h.MayOutlive},

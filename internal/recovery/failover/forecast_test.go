@@ -103,6 +103,24 @@ func TestVMThatIsDownAlreadyCompetesForRoom(t *testing.T) {
 	}
 }
 
+func TestForecastDoesNotWaitForAHostThatHasRebootedWithoutItsAgent(t *testing.T) {
+	c := newSite(1, "a", "b", "c")
+	c.s.Hosts["d"] = &ledger.Host{ID: "d", Boot: "boot", Proof: &haven.Proof{Kind: haven.ProofReboot, Boot: "boot"}}
+	if vm := c.fail("b").Plan(recovery.Hung).VMs[0]; vm.To == "" {
+		t.Errorf("got %+v", vm)
+	}
+}
+
+func TestMigrationBetweenSurvivorsKeepsItsRoom(t *testing.T) {
+	c := newSite(1, "a", "b", "c")
+	c.s.VMs["b-0"].MemoryMiB, c.s.VMs["c-0"].MemoryMiB = 4096, 4096
+	viewOf("c", func(v *recovery.HostView) { v.Load.MemoryFreeMiB = 0 })(c)
+	c.s.VMs["c-0"].Migration = &ledger.Migration{From: "c", To: "a"}
+	if vm := c.fail("b").Plan(recovery.Hung).VMs[0]; vm.Recovers != haven.No || vm.Hold != haven.HoldCapacity {
+		t.Errorf("got %+v", vm)
+	}
+}
+
 // Both VMs fit if b-0 goes to c. But it prefers a, and starts first.
 func TestStatusAndCapacityFollowTheStartOrder(t *testing.T) {
 	c := threeHosts(

@@ -28,8 +28,8 @@ func hostFindings(h Host) (all []finding) {
 	if h.LibvirtDormant {
 		all = append(all, blocking(client.CauseLibvirtDown, h.ID, "libvirt is not running, so changes to its VMs are not seen", fixLibvirt).asRisk())
 	}
-	if len(h.Served.Paths) > 0 { // The VMs of the other hosts would stall, even if this one has none.
-		all = append(all, serverFinding(h.ID, recovery.Serves(h.Served)))
+	if len(h.Served.Paths) > 0 { // The VMs of the other hosts would stall, and the predictor may miss one of its own.
+		all = append(all, serverFinding(h.ID, recovery.Serves(h.Served)).asOpenOutcome())
 	}
 	byHold := map[string][]string{}
 	for _, vm := range h.Stranded {

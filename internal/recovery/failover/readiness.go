@@ -175,7 +175,8 @@ func merge(all []finding) []client.ReadinessProblem {
 	slices.SortStableFunc(all, func(x, y finding) int { return x.rank() - y.rank() })
 	index, listed := map[finding]int{}, map[finding]bool{}
 	for _, x := range all {
-		if listed[x.withLevel("")] { // Only its most serious level is shown.
+		x.risk, x.leavesOpen = false, false // The same fault may be certain for one VM and a risk for another.
+		if listed[x.withLevel("")] {        // Only its most serious level is shown.
 			continue
 		}
 		listed[x.withLevel("")] = true

@@ -27,7 +27,6 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	defer done()
 	in := lp.detectorInput(now, lp.hostsToEvaluate(bystander), snaps)
 	out := lp.step(now, in)
-	lp.serveSnapshot(lp.d.Clock.At(now), in)
 	j := &Result{At: now, bystander: bystander, Index: index, Output: out, Hosts: make(map[haven.HostID]int, len(out.Hosts)), Boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
 	j.heartbeats = lp.lists.Update(now, snaps)
 	lp.advanceCountdowns(j, now, snaps)

@@ -112,22 +112,21 @@ type Loop struct {
 	prober    *Prober
 	selfCheck *SelfCheck
 
-	metrics          loopMetrics
-	detector         *detector.Machine
-	recorder         *flight.Recorder // nil: nothing is recorded
-	Watchdogs        *WatchdogAcks
-	Lag              LoopWatch
-	snapshotRequests chan chan Snapshot // requests from TakeSnapshot
-	Result           atomic.Pointer[Result]
-	config           *config.Config                 // owned by Run: what the detector was last given
-	lists            *heartbeatLists                // owned by Run
-	lateHosts        latehosts.Tracker              // owned by Run
-	lastActive       map[haven.HostID]time.Duration // each host's last sign of life, for lateHosts
-	grace            startupGrace                   // owned by Run
-	countdowns       countdowns                     // owned by Run
-	inputs           []detector.Host                // owned by Run: the last input, for reuse
-	expected         []haven.HostID                 // owned by Run: hosts whose heartbeats are expected
-	monitors         []*storagebeat.Monitor         // owned by Run: the monitors that were given expected
+	metrics    loopMetrics
+	detector   *detector.Machine
+	recorder   *flight.Recorder // nil: nothing is recorded
+	Watchdogs  *WatchdogAcks
+	Lag        LoopWatch
+	Result     atomic.Pointer[Result]
+	config     *config.Config                 // owned by Run: what the detector was last given
+	lists      *heartbeatLists                // owned by Run
+	lateHosts  latehosts.Tracker              // owned by Run
+	lastActive map[haven.HostID]time.Duration // each host's last sign of life, for lateHosts
+	grace      startupGrace                   // owned by Run
+	countdowns countdowns                     // owned by Run
+	inputs     []detector.Host                // owned by Run: the last input, for reuse
+	expected   []haven.HostID                 // owned by Run: hosts whose heartbeats are expected
+	monitors   []*storagebeat.Monitor         // owned by Run: the monitors that were given expected
 	// otherMaster is the last master other than this agent. It is owned by Run.
 	otherMaster        haven.HostID
 	wakeups            chan struct{}
@@ -166,7 +165,6 @@ func New(d Deps) *Parts {
 	p.Loop.grace.seen, p.Loop.grace.booted = map[haven.HostID]bool{}, map[haven.HostID]bool{}
 	p.Loop.grace.lastUp = map[haven.HostID]time.Duration{}
 	p.Loop.grace.inMaintenance = map[haven.HostID]bool{}
-	p.Loop.snapshotRequests = make(chan chan Snapshot)
 	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.
 	p.Loop.lists = newHeartbeatLists(maxListAge(d.Config.Current()))
 	return p
