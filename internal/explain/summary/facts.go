@@ -52,6 +52,8 @@ type Facts struct {
 	HostFailedAt time.Time
 	// CephOnHosts is set if a host runs Ceph's daemons, so that its loss of a link can stall the stores of all.
 	CephOnHosts bool
+	// SharesStall reports whether a host that has lost its storage may only be the first or the last in a stall of all.
+	SharesStall func(haven.HostID) bool
 	// Unmounted are the mount points that hosts need and lack. Without a master, only this host's are known.
 	Unmounted []Unmounted
 	// LocalHost is needed only without a master.

@@ -127,6 +127,8 @@ func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) 
 			withCommand("systemctl restart havend")
 	case verdict == haven.VerdictStorageLost && f.hasClusterHold(haven.HoldStorageOutage):
 		return f.clusterHold(haven.HoldStorageOutage).advice
+	case verdict == haven.VerdictStorageLost && f.SharesStall != nil && f.SharesStall(h.Host):
+		return waitFor("the storage may have paused for all hosts, and they do not notice that at the same moment.")
 	case t.next == "" || slices.Contains([]string{haven.HoldContradiction, haven.HoldDump, haven.HoldStorageOutage}, hold.Reason):
 		return f.forSilentHost(h, verdict, hold)
 	}

@@ -48,7 +48,7 @@ func (vw *Views) withBuilder(f func(*viewBuilder)) {
 	}
 	r.facts = summary.Facts{
 		Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn, Protected: r.protectedVMs, MismatchedStore: r.mismatchedStore,
-		Failures: r.recentFailures, OutageOf: r.outageOf,
+		Failures: r.recentFailures, OutageOf: r.outageOf, SharesStall: r.sharesStall,
 	}
 	r.facts.Unmounted = vw.unmounted(r.facts.Now)
 	if r.facts.Stale {
