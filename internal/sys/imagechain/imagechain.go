@@ -76,20 +76,30 @@ type Files interface {
 	Header(path string) (Header, error)
 }
 
-// System is the Files of this host.
+// System is the Files of this host. Where root is denied, as with root_squash, it reads a file as its owner.
 type System struct{}
 
 // Stat returns a file's attributes, past this host's cache.
-func (System) Stat(path string) (blockio.Attr, error) { return blockio.StatFile(path) }
+func (System) Stat(path string) (attr blockio.Attr, err error) {
+	err = blockio.AsOwnerIfDenied(path, func() (err error) {
+		attr, err = blockio.StatFile(path)
+		return err
+	})
+	return attr, err
+}
 
 // Header opens a file for reading, and returns its header.
-func (System) Header(path string) (Header, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return Header{}, err
-	}
-	defer func() { _ = f.Close() }()
-	return readHeader(f)
+func (System) Header(path string) (h Header, err error) {
+	err = blockio.AsOwnerIfDenied(path, func() error {
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = f.Close() }()
+		h, err = readHeader(f)
+		return err
+	})
+	return h, err
 }
 
 type file struct {

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // AsideSuffix ends the name of an image that was set aside.
@@ -29,7 +31,7 @@ func (f Files) SetAside(_ context.Context, paths []string) (inUse string, err er
 		}
 	}
 	for _, path := range found {
-		if err := asOwnerIfDenied(path, func() error { return os.Rename(path, path+AsideSuffix) }); err != nil {
+		if err := blockio.AsOwnerIfDenied(path, func() error { return os.Rename(path, path+AsideSuffix) }); err != nil {
 			return "", fmt.Errorf("set an image aside: %w", err)
 		}
 	}
@@ -41,26 +43,9 @@ func (f Files) DeleteAside(_ context.Context, paths []string) error {
 	var errs []error
 	for _, path := range paths {
 		aside := f.Root + path + AsideSuffix
-		if err := asOwnerIfDenied(aside, func() error { return syscall.Unlink(aside) }); !errors.Is(err, fs.ErrNotExist) {
+		if err := blockio.AsOwnerIfDenied(aside, func() error { return syscall.Unlink(aside) }); !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// asOwnerIfDenied makes a change to a file, and repeats it as the file's owner if root may not.
-func asOwnerIfDenied(path string, change func() error) error {
-	denied := change()
-	if !errors.Is(denied, fs.ErrPermission) {
-		return denied
-	}
-	info, err := os.Stat(path)
-	if err != nil {
-		return err
-	}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return denied
-	}
-	return asUser(int(st.Uid), int(st.Gid), change) // With root_squash, only its owner may do it.
 }

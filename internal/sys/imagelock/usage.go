@@ -1,15 +1,13 @@
 package imagelock
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"runtime"
 	"slices"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
@@ -52,10 +50,11 @@ func usageOn(mounts fileid.Mounts, path string) (Usage, error) {
 	if st.Mode&unix.S_IFMT != unix.S_IFREG {
 		return Usage{}, nil
 	}
-	u, err := testUsage(path)
-	if errors.Is(err, fs.ErrPermission) { // as with root_squash
-		u, err = testUsageAs(path, int(st.Uid), int(st.Gid))
-	}
+	var u Usage
+	err := blockio.AsOwnerIfDenied(path, func() (err error) {
+		u, err = testUsage(path)
+		return err
+	})
 	if err != nil {
 		return Usage{}, fmt.Errorf("test the locks of %s: %w", path, err)
 	}
@@ -80,27 +79,4 @@ func testUsage(path string) (u Usage, err error) {
 	}
 	u.Read, err = held(readingByte)
 	return u, err
-}
-
-// testUsageAs is testUsage with the file permissions of another user.
-func testUsageAs(path string, uid, gid int) (u Usage, err error) {
-	err = asUser(uid, gid, func() (err error) {
-		u, err = testUsage(path)
-		return err
-	})
-	return u, err
-}
-
-// asUser calls do with the file permissions of another user.
-func asUser(uid, gid int, do func() error) (err error) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // The thread stays locked, so no other goroutine gets its permissions.
-		if err = errors.Join(unix.Setfsgid(gid), unix.Setfsuid(uid)); err == nil {
-			err = do()
-		}
-	}()
-	<-done
-	return err
 }

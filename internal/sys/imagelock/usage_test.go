@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/internal/testkit/must"
 )
@@ -31,10 +32,19 @@ func TestUsageIsTestedAsAnotherUser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := testUsageAs(path, nobody, nobody); !errors.Is(err, fs.ErrPermission) {
+	err = blockio.AsUser(nobody, nobody, func() error {
+		_, err := testUsage(path)
+		return err
+	})
+	if !errors.Is(err, fs.ErrPermission) {
 		t.Errorf("as another user: %v", err)
 	}
-	if u, err := testUsageAs(path, qemu, qemu); err != nil || !u.Written {
+	var u Usage
+	err = blockio.AsUser(nobody, nobody, func() (err error) {
+		u, err = UsageOf(path)
+		return err
+	})
+	if err != nil || !u.Written {
 		t.Errorf("as its owner: %+v, %v", u, err)
 	}
 }
