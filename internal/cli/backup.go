@@ -34,12 +34,12 @@ func (a *app) backup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "backup FILE", Short: "Save the cluster's state and settings to a file", Args: cobra.ExactArgs(1),
 		Long: `Save the master's ledger: hosts, VMs with their definitions and policies, and
-incidents. Definitions can contain secrets such as console passwords, so the
-file is readable only by its owner. An existing file is overwritten only with
---replace. Needs the admin role.
+incidents. The file is readable only by its owner. An existing file is
+overwritten only with --replace. Needs the admin role.
 
-Keep a copy of the gossip key too: it decrypts the backup's passwords and TPM
-states. 'haven raft snapshot inspect' verifies a backup or shows its settings.`,
+Keep a copy of the gossip key too: it decrypts the backup's passwords, also
+those of consoles, and its TPM states. 'haven raft snapshot inspect' verifies a
+backup or shows its settings.`,
 		Example: "  haven backup /root/haven.backup\n  haven backup /var/backups/haven.backup --replace",
 	}
 	to := a.addTargetFlags(cmd)

@@ -1,6 +1,10 @@
 package libvirt
 
-import "github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
+import (
+	"strings"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
+)
 
 // consoleClosed is the comment with which Export marks a console that had a password.
 const consoleClosed = "<!-- Haven left out a console password, and closed that console's port. -->"
@@ -19,12 +23,39 @@ func Export(record []byte) ([]byte, error) {
 	if stored, err := Drives([]byte(persistent)); err == nil && DiskSum(stored) == DiskSum(current) {
 		xml = persistent
 	}
+	xml, err = stripSecrets(xml)
+	return []byte(xml), err
+}
+
+// WithoutSecrets returns a recorded definition without what libvirt treats as secret, and otherwise unchanged. A console
+// that had a password gets no port. It returns nothing of a record that may hold a secret and cannot be parsed.
+func WithoutSecrets(record []byte) []byte {
+	boot, stored, err := cutPersistent(string(record))
+	if err == nil {
+		boot, err = stripSecrets(boot)
+	}
+	if err == nil {
+		stored, err = stripSecrets(stored)
+	}
+	switch {
+	case err != nil:
+		return nil
+	case stored == "":
+		return []byte(boot)
+	}
+	return []byte(boot + persistentComment([]byte(stored)))
+}
+
+func stripSecrets(xml string) (string, error) {
+	if !strings.Contains(xml, "passwd") && !strings.Contains(xml, "cookies") {
+		return xml, nil
+	}
 	s, err := domxml.NewSplicer(xml)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	removeSecrets(s, s.Root.Child("devices"))
-	return []byte(s.Result()), nil
+	removeSecrets(s, s.Root)
+	return s.Result(), nil
 }
 
 func removeSecrets(s *domxml.Splicer, parent *domxml.Node) {

@@ -25,3 +25,28 @@ func TestExportKeepsEditsAndNoSecret(t *testing.T) {
 		}
 	}
 }
+
+func TestRecordWithoutSecretsKeepsBothDefinitions(t *testing.T) {
+	const (
+		open   = "<graphics type='spice' port='5901' passwd='s3cret'><listen type='address' address='::'/></graphics>"
+		closed = consoleClosed + "<graphics type='spice'><listen type='none'/></graphics>"
+	)
+	domain := func(devices string) string { return "<domain><devices>" + devices + "</devices></domain>" }
+	record := func(boot, stored string) string { return domain(boot) + persistentComment([]byte(domain(stored))) }
+	for name, tt := range map[string]struct{ record, want string }{
+		"no secret":            {record("<graphics type='vnc'/>", ""), record("<graphics type='vnc'/>", "")},
+		"a password":           {domain(open), domain(closed)},
+		"in both":              {record(open, open+"<rng/>"), record(closed, closed+"<rng/>")},
+		"in a pending edit":    {record("", open), record("", closed)},
+		"unreadable, with one": {"<domain>" + open, ""},
+		"unreadable, without":  {"<domain>", "<domain>"},
+		"cookies of UEFI variables": {
+			"<domain><os><nvram><source><cookies>s3cret</cookies></source></nvram></os></domain>",
+			"<domain><os><nvram><source><!-- Haven left out this disk's cookies. --></source></nvram></os></domain>",
+		},
+	} {
+		if got := WithoutSecrets([]byte(tt.record)); string(got) != tt.want {
+			t.Errorf("%s: got %s, want %s", name, got, tt.want)
+		}
+	}
+}

@@ -31,7 +31,21 @@ func WithPersistent(xml, stored []byte) []byte {
 	if kept, err := withCurrentImages(string(stored), string(xml)); err != nil || kept == string(xml) {
 		return xml
 	}
-	return slices.Concat(xml, []byte(persistentPrefix+base64.StdEncoding.EncodeToString(stored)+persistentSuffix))
+	return slices.Concat(xml, []byte(persistentComment(stored)))
+}
+
+func persistentComment(stored []byte) string {
+	return persistentPrefix + base64.StdEncoding.EncodeToString(stored) + persistentSuffix
+}
+
+// cutPersistent returns the definition to boot, and the one in its comment, or "" if it has none.
+func cutPersistent(record string) (boot, stored string, err error) {
+	boot, encoded, found := strings.CutLast(record, persistentPrefix)
+	if !found || !strings.HasSuffix(record, persistentSuffix) {
+		return record, "", nil
+	}
+	decoded, err := base64.StdEncoding.DecodeString(strings.TrimSuffix(encoded, persistentSuffix))
+	return boot, string(decoded), err
 }
 
 // Persistent returns the persistent definition that a start from xml leaves in libvirt.
@@ -42,13 +56,12 @@ func Persistent(xml []byte) ([]byte, error) {
 
 // splitDefinition returns the definition that a start boots, and the one that it stores.
 func splitDefinition(xml string) (boot, persistent string, err error) {
-	boot, encoded, found := strings.CutLast(xml, persistentPrefix)
-	if !found || !strings.HasSuffix(xml, persistentSuffix) {
+	boot, stored, err := cutPersistent(xml)
+	if boot == xml {
 		return xml, xml, nil
 	}
-	stored, err := base64.StdEncoding.DecodeString(strings.TrimSuffix(encoded, persistentSuffix))
 	if err == nil {
-		persistent, err = withCurrentImages(string(stored), boot)
+		persistent, err = withCurrentImages(stored, boot)
 	}
 	if err != nil {
 		return "", "", fmt.Errorf("read the recorded persistent definition: %w", err)

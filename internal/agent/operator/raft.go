@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/ledger/backup"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
 // electionError converts a Raft error into an API error for the operator.
@@ -56,6 +57,9 @@ func (cm *Commands) saveLedger(ctx context.Context, c *api.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if state, err = backup.SealSecrets(state, cm.gossipKeys(), libvirt.WithoutSecrets); err != nil {
+		return nil, err
+	}
 	file, err := backup.Write(backup.Header{
 		Cluster: cm.d.Config.Current().Cluster, Generation: s.Generation, Index: at.Index, Term: at.Term, Hosts: len(s.Hosts), VMs: s.CountProtected(),
 		TakenAt: time.Now(), TakenBy: cm.d.Host,
@@ -68,4 +72,12 @@ func (cm *Commands) saveLedger(ctx context.Context, c *api.Call) (any, error) {
 	}
 	cm.d.Log.Warn("an operator downloaded a backup of the ledger", "by", c.By, "generation", s.Generation, "index", at.Index)
 	return client.Backup{File: file}, nil
+}
+
+// gossipKeys returns the gossip keys. The first is the primary key.
+func (cm *Commands) gossipKeys() (keys [][]byte) {
+	for _, k := range cm.d.Consensus.Gossip.Ring() {
+		keys = append(keys, k)
+	}
+	return keys
 }

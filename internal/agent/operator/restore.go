@@ -53,24 +53,33 @@ func (cm *Commands) restoreLedger(ctx context.Context, _ *api.Call, q client.Act
 	if why := cm.d.Consensus.PendingOperations(); why != "" && !q.Force {
 		return answer, api.Refused("%s, and the restored ledger would not know of it; wait until it has finished, or use --force", why)
 	}
+	state, withoutSecrets, err := backup.OpenSecrets(state, cm.gossipKeys())
+	if err != nil {
+		return answer, api.Refused("cannot read the ledger in the backup: %s", err)
+	}
 	saved, _, err := ledger.ReadSnapshot(state)
 	if err != nil {
 		return answer, api.Refused("cannot read the ledger in the backup: %s", err)
 	}
 	hosts := cm.d.Hosts.All()
-	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { answer.Notes = restoreNotes(saved, s, hosts) })
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { answer.Notes = restoreNotes(saved, s, hosts, withoutSecrets) })
 	return answer, cm.d.Master.ReplaceLedger(ctx, h, state, q, cm.audit.recordStart)
 }
 
 // restoreNotes describes the changes since a backup that its restore does not undo, and what needs an
-// operator afterwards. It follows [ledger.State.Renew].
-func restoreNotes(saved, present *ledger.State, configured []haven.HostID) (notes []string) {
+// operator afterwards. It follows [ledger.State.Renew]. withoutSecrets are the VMs whose secrets could not be decrypted.
+func restoreNotes(saved, present *ledger.State, configured []haven.HostID, withoutSecrets []haven.VMID) (notes []string) {
 	note := func(format string, names []string) {
 		if len(names) > 0 {
 			notes = append(notes, fmt.Sprintf(format, plain.JoinAtMost(slices.Sorted(slices.Values(names)), 20)))
 		}
 	}
-	var unprotected, protected, maintained, removed []string
+	var unprotected, protected, maintained, removed, closed []string
+	for _, id := range withoutSecrets {
+		if present.RecordOf(id) == nil {
+			closed = append(closed, saved.RecordOf(id).Name)
+		}
+	}
 	for id, vm := range saved.VMs {
 		if protects(saved, id) && optedOut(present, id) {
 			unprotected = append(unprotected, vm.Name)
@@ -89,6 +98,8 @@ func restoreNotes(saved, present *ledger.State, configured []haven.HostID) (note
 			maintained = append(maintained, string(id))
 		}
 	}
+	note("The cluster lacks the backup's gossip key, so these VMs have lost their console passwords and disk cookies: %s. "+
+		"Those consoles get no port. Set a password and a listen address with 'virsh edit'.", closed)
 	note("Still unprotected, unlike in the backup: %s. Change that with 'haven vm protect'.", unprotected)
 	note("Still protected, unlike in the backup: %s. Change that with 'haven vm unprotect'.", protected)
 	note("Still in maintenance, unlike in the backup: %s. End that with 'haven maintenance off'.", maintained)

@@ -1,5 +1,5 @@
 // Package backup reads and writes ledger backups. A backup is one line of JSON, the [Header], followed
-// by a snapshot of the ledger.
+// by a snapshot of the ledger, in which [SealSecrets] has encrypted the secrets of definitions.
 package backup
 
 import (

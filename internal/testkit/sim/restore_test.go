@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -15,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger/backup"
 	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
+	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
 // TestRestoreCutOff loses the master while it restores its own ledger, so that no other one gets
@@ -59,6 +61,46 @@ func TestRestoreOfLongerLog(t *testing.T) {
 		h := c.Master()
 		h.PowerOff(false)
 		c.Recovered(time.Minute, h.N())
+	}})
+}
+
+func TestBackupHidesAConsolePasswordAndItsRestoreBringsItBack(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Script: func(c *sim.Cluster) {
+		id, console := sim.VMID(7), "<graphics type='vnc' passwd='"+consolePassword+"'/></devices>"
+		definition := bytes.Replace(world.XML(id, "template", 64), []byte("</devices>"), []byte(console), 1)
+		definitionIn := func(s *ledger.State) (xml []byte) {
+			if vm := s.RecordOf(id); vm != nil {
+				xml, _ = vm.Definition.Unpack() // An error leaves it empty.
+			}
+			return xml
+		}
+		awaitRecord := func(what string, want []byte) {
+			c.Until(what, 5*time.Minute, func() (has bool) {
+				c.Ledger(func(s *ledger.State) { has = bytes.Equal(definitionIn(s), want) })
+				return has
+			})
+		}
+		home := c.Master()
+		home.Machine.UserDefine(definition)
+		awaitRecord("the template's record", definition)
+
+		file := backupOf(c, c.Master(), false)
+		_, snapshot, _ := backup.Read(file) // ReadSnapshot fails too.
+		saved, _, err := ledger.ReadSnapshot(snapshot)
+		if err != nil {
+			c.Broken("read the backup: %v", err)
+			return
+		}
+		if xml := definitionIn(saved); bytes.Contains(xml, []byte(consolePassword)) || !bytes.Contains(xml, []byte("<listen type='none'/>")) {
+			c.Broken("the backup has %s", xml)
+		}
+
+		home.Machine.UserUndefine(id)
+		awaitRecord("the end of its record", nil)
+		if err := c.Operate(client.PathRestore, client.Act{By: "sim", Reason: "as it was", File: file}); err != nil {
+			c.Broken("restore: %v", err)
+		}
+		awaitRecord("its record with the password", definition)
 	}})
 }
 
