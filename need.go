@@ -92,6 +92,15 @@ const (
 	NeedGuestCPU NeedKind = "guest-cpu"
 	// NeedWayBack is met by a host from which a running VM could migrate back. It is only a preference.
 	NeedWayBack NeedKind = "way-back"
+	// NeedFirmwarePlace is a path of UEFI variables or TPM state, which must be shared on all hosts or on none.
+	// Value is FirmwareLocal or FirmwareShared. The ledger has such needs from level 8 on.
+	NeedFirmwarePlace NeedKind = "firmware-place"
+)
+
+// The values of a NeedFirmwarePlace.
+const (
+	FirmwareLocal  = "local"
+	FirmwareShared = "shared"
 )
 
 // HoldsData reports whether the need is for the VM's own data. A start without it may do harm,

@@ -32,6 +32,13 @@ func needsOutdated(vm *ledger.VM) bool {
 	return vm.RequirementsEpoch != vm.Epoch && len(vm.Facts.Needs.Host) > 0
 }
 
+// lacksFirmwarePlaces reports whether a VM's needs do not say where its UEFI variables and TPM state are. They were
+// listed before libvirt had created that state, or at an earlier ledger level.
+func lacksFirmwarePlaces(s *ledger.State, vm *ledger.VM) bool {
+	isPlace := func(n haven.Need) bool { return n.Kind == haven.NeedFirmwarePlace }
+	return s.Level >= ledger.EvidenceLevel && vm.Facts.Needs.FirmwareState && !slices.ContainsFunc(vm.Facts.Needs.Host, isPlace)
+}
+
 // shouldRecordNeeds reports whether a freshly fetched list of needs should be committed.
 func shouldRecordNeeds(vm *ledger.VM, d Done) bool {
 	fresh := d.Facts.Needs

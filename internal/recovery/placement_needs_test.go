@@ -102,6 +102,17 @@ func TestNeedsAreListedAgainAfterAStart(t *testing.T) {
 	}
 }
 
+func TestNeedsAreListedAgainUntilTheyHaveThePlaceOfFirmwareState(t *testing.T) {
+	w, vm := needsWorld(t, haven.VMNeeds{FirmwareState: true})
+	w.mustApply(t, ledger.RaiseLevel{Level: ledger.Newest, At: w.now})
+	places := []haven.Need{{Kind: haven.NeedFirmwarePlace, Name: "/nvram/web_VARS.fd", Value: haven.FirmwareLocal}}
+	w.needs[vm.ID] = haven.VMNeeds{Listed: true, FirmwareState: true, Host: places}
+	w.run(2 * readAgain)
+	if !slices.Equal(vm.Facts.Needs.Host, places) || lacksFirmwarePlaces(w.state, vm) {
+		t.Errorf("needs %v, want %v", vm.Facts.Needs.Host, places)
+	}
+}
+
 func TestLostMountKeepsTheIdentityOfADisk(t *testing.T) {
 	disk := haven.Need{Kind: haven.NeedDisk, Name: "/srv/web", Value: "known"}
 	for fresh, want := range map[string]string{"": "known", "?pool": "known", "new": "new"} {

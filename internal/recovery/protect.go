@@ -140,7 +140,7 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 		return true
 	case !mayListNeeds(vm, info): // The remaining reasons ask only for a new list of needs.
 		return false
-	case needsOutdated(vm), pr.someHostLacksNeeds(vm), pr.devicesChanged(vm):
+	case needsOutdated(vm), pr.someHostLacksNeeds(vm), pr.devicesChanged(vm), lacksFirmwarePlaces(s, vm):
 		return true
 	default: // An older version may have left these out of the list.
 		return networksUnread(vm) || lacksWrites(vm, pr.currentInventory(host))

@@ -16,6 +16,9 @@ func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.FetchDefini
 		d.Err = err
 		return
 	}
+	if ac.d.Ledger.Level() >= ledger.EvidenceLevel {
+		answer.Facts.Needs.Host = append(answer.Facts.Needs.Host, answer.FirmwarePlaces...)
+	}
 	d.Err = ac.takeDefinition(answer, d)
 }
 

@@ -37,6 +37,9 @@ type DefinitionAnswer struct {
 	Facts haven.VMFacts `json:"facts,omitzero"`
 	// MissingDisks are the disks of an active VM whose paths do not exist on the host, as after the loss of a mount.
 	MissingDisks []string `json:"missing_disks,omitempty"`
+	// FirmwarePlaces are the needs of the kind [haven.NeedFirmwarePlace]. They are not in Facts, because agents below
+	// ledger level 8 cannot check them, and would leave the VM without a target during an upgrade.
+	FirmwarePlaces []haven.Need `json:"firmware_places,omitempty"`
 	// FirmwareBlank is set in a copy if libvirt has not created the VM's UEFI variables and TPM state yet.
 	FirmwareBlank bool `json:"firmware_blank,omitempty"`
 }

@@ -185,6 +185,8 @@ func (n Needs) check(ctx context.Context, need haven.Need, home bool) haven.Need
 		return checkLocalExport(need, home)
 	case NeedFirmware:
 		return n.checkFirmware(ctx, need)
+	case haven.NeedFirmwarePlace:
+		return checkFirmwarePlace(need, fileid.ReadMounts)
 	case NeedFilter:
 		return n.checkFilter(ctx, need)
 	case NeedNetwork:

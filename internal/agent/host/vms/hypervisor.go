@@ -100,13 +100,14 @@ func (od *Orders) readDefinition(ctx context.Context, id haven.VMID) (peer.Defin
 		// The VM can still be started: libvirt gets the definition unchanged.
 		facts = haven.VMFacts{Version: haven.FactsVersion, PolicyError: "the definition cannot be read: " + err.Error()}
 	}
+	var firmwarePlaces []haven.Need
 	if info.Manager == "" {
-		od.listNeeds(ctx, info, xml, &facts.Needs)
+		firmwarePlaces = od.listNeeds(ctx, info, xml, &facts.Needs)
 	}
 	if facts.Source, err = od.describeSource(ctx, info, xml); err != nil {
 		return peer.DefinitionAnswer{}, fmt.Errorf("read definition of VM %s: %w", id, err)
 	}
-	answer := peer.DefinitionAnswer{Boot: od.d.Boot, Info: info, XML: xml, Facts: facts}
+	answer := peer.DefinitionAnswer{Boot: od.d.Boot, Info: info, XML: xml, Facts: facts, FirmwarePlaces: firmwarePlaces}
 	if info.State.Present() {
 		answer.MissingDisks = od.missingDisks(ctx, facts.Needs.Host)
 	}

@@ -89,8 +89,8 @@ const (
 )
 
 // listNeeds adds a VM's needs to its facts. If that fails, the VM is still protected, and the
-// master asks again.
-func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, needs *haven.VMNeeds) {
+// master asks again. It returns the needs for [peer.DefinitionAnswer.FirmwarePlaces].
+func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, needs *haven.VMNeeds) (firmwarePlaces []haven.Need) {
 	ctx, cancel := context.WithTimeout(ctx, listNeedsTimeout)
 	defer cancel()
 	defer od.d.DiskProbe.Reads.MarkUsed()
@@ -100,19 +100,21 @@ func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, ne
 	}
 	if err != nil {
 		od.d.Throttle.Warn(ctx, od.d.Log, "needs/"+string(vm.ID), "cannot list a VM's host requirements", "vm", vm.Name, "error", err)
-		return
+		return nil
 	}
 	if needs.FirmwareState {
 		// Firmware state on shared storage is a requirement, like a disk. A read error is ignored here, because
 		// firmware replication reports it.
 		if state, err := od.captureFirmware(ctx, xml); err == nil {
 			list = append(list, state.Needs()...)
+			firmwarePlaces = state.Places()
 		}
 	}
 	needs.Host, needs.Listed = list, true
 	if files := od.backingFilesOf(ctx, vm, xml); len(files) <= maxBackingFiles {
 		needs.Backing = files
 	}
+	return firmwarePlaces
 }
 
 // maxBackingFiles keeps a VM's facts within the ledger's limit. The master finds more among the VM's needs.

@@ -141,6 +141,18 @@ func (s State) Needs() []haven.Need {
 	return needs
 }
 
+// Places returns a NeedFirmwarePlace for each part.
+func (s State) Places() (needs []haven.Need) {
+	for _, p := range s.parts() {
+		need := haven.Need{Kind: haven.NeedFirmwarePlace, Name: p.Path, Value: haven.FirmwareLocal}
+		if p.Shared {
+			need.Value = haven.FirmwareShared
+		}
+		needs = append(needs, need)
+	}
+	return needs
+}
+
 // String hides the content.
 func (State) String() string { return "[firmware state]" }
 

@@ -347,6 +347,12 @@ func TestSharedStateIsIdentifiedButNotCopied(t *testing.T) {
 	before := s.Stamp(l)
 	writeState(t, l, "copy")
 	local := capture(t, &Store{}, l)
+	for place, state := range map[string]State{haven.FirmwareLocal: local, haven.FirmwareShared: state} {
+		want := []haven.Need{{Kind: haven.NeedFirmwarePlace, Name: l.NVRAM, Value: place}, {Kind: haven.NeedFirmwarePlace, Name: l.TPMDir, Value: place}}
+		if !slices.Equal(state.Places(), want) {
+			t.Errorf("places %v, want %v", state.Places(), want)
+		}
+	}
 	writeState(t, l, "shared")
 	if err := s.Restore(t.Context(), local, false); err == nil {
 		t.Error("a local copy was accepted for a shared path")
