@@ -118,7 +118,7 @@ func (a *Agent) newReport() *report.Reporter {
 		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.vmWatcher, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
 		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
 		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,
-		Revoked: a.revoked, UnsquashedMounts: a.imageOwners.Unsquashed, Guests: a.guestwatch,
+		Revoked: a.revoked, UnsquashedMounts: a.imageOwners.Unsquashed, DeletableTPMs: a.imageOwners.DeletableTPMs, Guests: a.guestwatch,
 		Guard: a.guard, Paths: a.paths, Orders: a.vms.Orders, SelfFence: a.selffence, Transition: a.transition, Settings: a.settings,
 	})
 }

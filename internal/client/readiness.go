@@ -95,6 +95,7 @@ type Cause string
 func (c Cause) NeverStopsRoll() bool {
 	return slices.Contains([]Cause{
 		CauseRootNotSquashed,
+		CauseTPMDeletable,
 		CauseHeartbeatFull,
 		CauseOverlaySearch,
 		CauseDefinitionNotRecorded,
@@ -129,6 +130,7 @@ const (
 	CauseSharedDirectory    Cause = "directory-not-local"
 	CauseAddressMissing     Cause = "address-missing"
 	CauseRootNotSquashed    Cause = "root-not-squashed"
+	CauseTPMDeletable       Cause = "tpm-state-deletable"
 	CauseMTU                Cause = "mtu-mismatch"
 	CauseNoStore            Cause = "no-store"
 )

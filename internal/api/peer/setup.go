@@ -12,6 +12,8 @@ type Setup struct {
 	SharedDirs []SharedDir `json:"shared_dirs,omitempty"`
 	// UnsquashedMounts are the NFS mounts on which libvirt can give a running VM's image to root.
 	UnsquashedMounts []string `json:"unsquashed_mounts,omitempty"`
+	// DeletableTPMs names running, protected VMs whose TPM state is deleted if another host undefines them.
+	DeletableTPMs []string `json:"deletable_tpms,omitempty"`
 	// MissingAddress is the host's first address, if no interface has it. NewAddress is the one address that the
 	// host has in the same network instead, if there is exactly one.
 	MissingAddress string `json:"missing_address,omitempty"`

@@ -40,6 +40,8 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 			b.note(Warn, p.Hosts, p.Detail, "Other hosts could change its files, and it hangs when the storage does.", p.Fix+".")
 		case p.Cause == client.CauseRootNotSquashed:
 			b.note(Fail, p.Hosts, p.Detail, "The VM then gets I/O errors.", p.Fix+".")
+		case p.Cause == client.CauseTPMDeletable:
+			b.note(Fail, p.Hosts, p.Detail, "The guest would lose the keys of its disks.", p.Fix+".")
 		case p.Cause == client.CauseHeartbeatFull && p.Level == client.LevelBlocking:
 			b.note(Fail, p.Hosts, p.Detail, "After a failure, a VM could start from old data.", p.Fix+".")
 		case p.Cause == client.CauseOverlaySearch && p.Level == client.LevelBlocking:

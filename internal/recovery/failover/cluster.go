@@ -40,6 +40,7 @@ func setupFindings(f Facts) (all []finding) {
 	}
 	all = append(all, sharedDirFindings(f)...)
 	all = append(all, unsquashedFindings(f)...)
+	all = append(all, deletableTPMFindings(f)...)
 	for _, id := range f.Unconfigured {
 		all = append(all, blocking(client.CauseHostNotConfigured, id, "in the ledger but not in the configuration, so every restart would wait for it",
 			"Add it to the hosts section again. If it is gone for good: haven fence confirm {host}. Then, once its incident has closed: haven host remove {host}"))

@@ -56,6 +56,20 @@ func hostsUsing(f Facts, place string) (n int) {
 	return n
 }
 
+// deletableTPMFindings reports the VMs whose TPM state on shared storage another host can delete. Haven cannot prevent
+// that, because libvirt runs no hook when a VM is undefined.
+func deletableTPMFindings(f Facts) (all []finding) {
+	for i := range f.Hosts {
+		h := &f.Hosts[i]
+		if names := h.Setup.DeletableTPMs; len(names) > 0 {
+			detail := "'virsh undefine' on another host would delete the shared TPM state of " + plain.JoinAtMost(names, 5)
+			fix := "On {host}, add persistent_state='yes' to the TPM's <backend> with 'virsh edit'. Then shut the VM down and start it again"
+			all = append(all, blocking(client.CauseTPMDeletable, h.ID, detail, fix).asRisk())
+		}
+	}
+	return all
+}
+
 // mirrorFindings warns of stores that are not really shared. Other findings say so if a failover needs one of them.
 func mirrorFindings(f Facts) (all []finding) {
 	for i := range f.Hosts {

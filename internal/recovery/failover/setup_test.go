@@ -56,6 +56,7 @@ func TestSetupFaultsAreNamed(t *testing.T) {
 		{broken("ab", "ba"), client.CauseMTU, false, "large packets are lost between a and b, although", "jumbo frames"},
 		{broken("ab", "bc", "ca"), client.CauseMTU, false, "between a and b and 2 more pairs of hosts", "jumbo frames"},
 		{onB(func(h *failover.Host) { h.Setup.UnsquashedMounts = []string{"/nas"} }), client.CauseRootNotSquashed, false, "b: /nas is exported without root_squash", "qemu.conf on b"},
+		{onB(func(h *failover.Host) { h.Setup.DeletableTPMs = []string{"db"} }), client.CauseTPMDeletable, false, "would delete the shared TPM state of db", "On b, add persistent_state"},
 		{crowded, client.CauseHeartbeatFull, false, "b: its heartbeats have no room for the checksums of 230 VMs", "until b runs at most 229"},
 		{search(overlaysearch.TooSlow), client.CauseOverlaySearch, false, "b: the search for newer overlays in /nas/vms takes too long", "Move other files"},
 		{search(overlaysearch.Denied), client.CauseOverlaySearch, true, "b: root may not list /nas/vms", "chmod o+rx"},

@@ -23,6 +23,7 @@ func (w *Watcher) RunOwners(ctx context.Context) {
 	for sleep.For(ctx, ownersInterval) {
 		vms := w.d.Machine.ActiveVMs()
 		w.markContested(vms)
+		w.findDeletableTPMs(vms)
 		w.checkOwners(ctx, vms)
 	}
 }

@@ -1,5 +1,6 @@
 // Package imageowner gives the files of this host's VMs back when libvirt on another host has given them to root,
-// and finds the NFS mounts on which this host's libvirt could do the same to others. See docs/dev/restart.md.
+// and finds the NFS mounts on which this host's libvirt could do the same to others. It also finds the TPM state that
+// another host could delete. See docs/dev/restart.md.
 package imageowner
 
 import (
@@ -44,7 +45,8 @@ type Deps struct {
 type Watcher struct {
 	d *Deps
 
-	unsquashed atomic.Pointer[[]string]
+	unsquashed    atomic.Pointer[[]string]
+	deletableTPMs atomic.Pointer[[]libvirt.ActiveVM]
 
 	// Only RunOwners uses these.
 	contested      []haven.VMID

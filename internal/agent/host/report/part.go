@@ -44,6 +44,8 @@ type Deps struct {
 
 	// UnsquashedMounts returns the NFS mounts on which libvirt can take an image from a VM.
 	UnsquashedMounts func() []string
+	// DeletableTPMs returns the names of the protected VMs whose TPM state libvirt on another host could delete.
+	DeletableTPMs func(protected func(haven.VMID) bool) []string
 
 	// Ceph may be nil.
 	Ceph *cephhost.Watcher

@@ -17,6 +17,7 @@ func (rp *Reporter) WatchSetup(ctx context.Context, examine func(*config.Config,
 	for again := true; again; again = sleep.For(ctx, setupInterval) {
 		found := examine(rp.d.Config.Current(), rp.d.Host)
 		found.UnsquashedMounts = rp.d.UnsquashedMounts()
+		found.DeletableTPMs = rp.d.DeletableTPMs(rp.d.Definitions.ProtectedHere())
 		rp.setup.Store(&found)
 	}
 }
