@@ -73,8 +73,8 @@ type HostResult struct {
 	// SilentFor is how long all paths have been silent, if this Step confirmed the verdict failed.
 	SilentFor time.Duration `json:"silent_for,omitzero"`
 
-	// MayWriteHeartbeats is set if the host would be partitioned or isolated, except that its last heartbeat cannot
-	// be dated. Callers must block whatever those verdicts block (P5).
+	// MayWriteHeartbeats is set if the host would be partitioned, isolated or agent-down, except that its last heartbeat
+	// cannot be dated. Callers must block whatever those verdicts block (P5).
 	MayWriteHeartbeats bool `json:"may_beat,omitzero" recorded:"MayBeat"`
 	// MayOutlive is set if the ledger has a proof, but a heartbeat of that boot may be newer than the
 	// proof. One that was read late does not contradict the proof, but restarts must wait (P1).

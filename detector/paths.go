@@ -360,11 +360,11 @@ func (s *hostView) neverWrittenOn(store string, w Writer) bool {
 	return absent
 }
 
-// heartbeatKnownRecent reports whether any reader that saw the agent's heartbeat advance knows that the change
-// is recent.
-func (s *hostView) heartbeatKnownRecent() bool {
+// heartbeatKnownRecent reports whether any reader that saw the writer's heartbeat advance knows that the change
+// is recent. After a storage outage, the last heartbeat of a dead host looks new too.
+func (s *hostView) heartbeatKnownRecent(w Writer) bool {
 	for i := range s.h.Heartbeats {
-		if b := &s.h.Heartbeats[i]; s.showsRunning(b, WriterAgent) && !b.Undated {
+		if b := &s.h.Heartbeats[i]; s.showsRunning(b, w) && !b.Undated {
 			return true
 		}
 	}
@@ -435,9 +435,7 @@ func (s *hostView) diskActivity() haven.Tri {
 // heartbeat with the kernel's answers to TCP probes.
 func (s *hostView) helperState() haven.Tri {
 	switch {
-	case s.helperHeartbeat == haven.Yes, s.answered(haven.EvidenceProbeHelper):
-		return haven.Yes
-	case s.answered(haven.EvidenceProbeTCP) && !s.h.ShutdownOverdue: // A kernel still answers in a stuck shutdown.
+	case s.helperHeartbeat == haven.Yes, s.answersWithoutAgent():
 		return haven.Yes
 	case s.st.lastHelper.within(s.now, s.cfg.Silence):
 		return haven.Unknown // It has not been silent for long enough.
@@ -445,6 +443,12 @@ func (s *hostView) helperState() haven.Tri {
 		return haven.No
 	}
 	return haven.Unknown
+}
+
+// answersWithoutAgent reports whether the host's helper or its kernel answers probes. A kernel still answers in a
+// stuck shutdown, so it does not count then.
+func (s *hostView) answersWithoutAgent() bool {
+	return s.answered(haven.EvidenceProbeHelper) || (s.answered(haven.EvidenceProbeTCP) && !s.h.ShutdownOverdue)
 }
 
 // answered reports whether any observer's latest probe of this kind was answered within half of

@@ -356,6 +356,12 @@ func (d *reference) readerGood(k int, h *Host, reader haven.HostID, store string
 	return false
 }
 
+func (d *reference) advancesWithDate(k int, h *Host, w Writer) bool {
+	return slices.ContainsFunc(h.Heartbeats, func(b Heartbeat) bool {
+		return b.Writer == w && b.Moving == haven.Yes && !b.Absent && b.Left == "" && d.fresh(k, b.ReadAt) && !b.Undated
+	})
+}
+
 func (d *reference) fresh(k int, at time.Duration) bool {
 	age := d.hist[k].now - at
 	return age >= 0 && age <= d.cfg.StaleAfter
@@ -782,10 +788,7 @@ func (d *reference) verdict(k int, h *Host, s hostEvidence) haven.Verdict {
 	case d.silence(k, h.ID, "net") < c.Silence, d.probeResult(k, h, haven.EvidenceProbeAgent, window) != haven.No:
 		return haven.VerdictSuspect
 	case s.agent == haven.Yes:
-		dated := slices.ContainsFunc(h.Heartbeats, func(b Heartbeat) bool {
-			return b.Writer == WriterAgent && b.Moving == haven.Yes && !b.Absent && b.Left == "" && d.fresh(k, b.ReadAt) && !b.Undated
-		})
-		if !dated && s.wasWriting {
+		if dated := d.advancesWithDate(k, h, WriterAgent); !dated && s.wasWriting {
 			return haven.VerdictUnreachable
 		} else if !dated {
 			return haven.VerdictUnknown
@@ -805,7 +808,7 @@ func (d *reference) verdict(k int, h *Host, s hostEvidence) haven.Verdict {
 	}
 
 	// The agent is down on every path. Check the rest of the host.
-	helperAlive := s.helper == haven.Yes
+	helperAlive := s.helper == haven.Yes && d.advancesWithDate(k, h, WriterHelper)
 	for i, p := range h.Probes {
 		if p.Kind != haven.EvidenceProbeAgent && p.Result == haven.Yes && p.Finished <= r.now && r.now-p.Finished <= c.Silence/2 {
 			later := false
@@ -828,6 +831,8 @@ func (d *reference) verdict(k int, h *Host, s hostEvidence) haven.Verdict {
 	switch {
 	case helperAlive:
 		return haven.VerdictAgentDown
+	case s.helper == haven.Yes && !s.wasWriting:
+		return haven.VerdictUnknown
 	case s.disk == haven.Yes, s.wasWriting:
 		return haven.VerdictUnreachable
 	case !helperDead && recently:

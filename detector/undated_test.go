@@ -51,6 +51,25 @@ func TestLateHeartbeatsContradictAProof(t *testing.T) {
 	}
 }
 
+// After a storage outage, the last heartbeat of a dead host's helper is read for the first time.
+func TestUndatedHeartbeatOfAHelperDoesNotShowARunningHost(t *testing.T) {
+	for undated, want := range map[bool]haven.Verdict{false: haven.VerdictAgentDown, true: haven.VerdictUnknown} {
+		w := testWorld(t, nil)
+		w.host("c").group = 1
+		w.host("c").agent = false
+		w.editInput = func(in *Input) {
+			for i := range in.Hosts[2].Heartbeats {
+				b := &in.Hosts[2].Heartbeats[i]
+				b.Undated = undated && b.Writer == WriterHelper
+			}
+		}
+		w.pass(20 * time.Second)
+		if j := w.result("c"); j.Verdict != want || j.FenceAllowed {
+			t.Errorf("undated: %t; got %s (%s), want %s", undated, j.Verdict, j.Why, want)
+		}
+	}
+}
+
 // TestUndatedHeartbeatChangesNoAction guards P2 and P5: an undated change is never reported as an
 // advancing heartbeat, but rounds, probes, proofs and fencing are timed as if it were one.
 func TestUndatedHeartbeatChangesNoAction(t *testing.T) {
@@ -76,7 +95,9 @@ func TestUndatedHeartbeatChangesNoAction(t *testing.T) {
 			}
 			for i, j := range got.Hosts {
 				w := want.Hosts[i]
-				if moves(j.Verdict) || j.MayWriteHeartbeats != moves(w.Verdict) || !j.MayWriteHeartbeats && j.Verdict != w.Verdict || !reflect.DeepEqual(actions(j), actions(w)) {
+				// A host whose agent is down stays so if it answers a probe.
+				withheld := moves(w.Verdict) || (w.Verdict == haven.VerdictAgentDown && j.Verdict != w.Verdict)
+				if moves(j.Verdict) || j.MayWriteHeartbeats != withheld || !withheld && j.Verdict != w.Verdict || !reflect.DeepEqual(actions(j), actions(w)) {
 					t.Fatalf("seed %d at %s:\nundated %+v\ndated   %+v", seed, r.now, j, w)
 				}
 				if j.MayWriteHeartbeats {

@@ -157,7 +157,7 @@ func (s *hostView) helperDetail() string {
 func (s *hostView) decideDisconnected(j *HostResult) {
 	helper, st := s.helperState(), s.st
 	switch {
-	case s.agentHeartbeat == haven.Yes && !s.heartbeatKnownRecent():
+	case s.agentHeartbeat == haven.Yes && !s.heartbeatKnownRecent(WriterAgent):
 		s.decideUndated(j)
 	case s.agentHeartbeat == haven.Yes:
 		isolated, seesOthers := s.isolationFlags()
@@ -171,6 +171,8 @@ func (s *hostView) decideDisconnected(j *HostResult) {
 		}
 	case !s.storeless && s.agentHeartbeat == haven.Unknown:
 		s.decideUnreadable(j)
+	case helper == haven.Yes && !s.answersWithoutAgent() && !s.heartbeatKnownRecent(WriterHelper):
+		s.decideUndated(j)
 	case helper == haven.Yes:
 		j.Verdict, j.Why = haven.VerdictAgentDown, "its agent does not respond, but the host is still running"+s.helperDetail()
 	case s.disksActive == haven.Yes:
