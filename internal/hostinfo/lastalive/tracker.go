@@ -44,12 +44,16 @@ type vmList struct {
 	resumed time.Time // when the lists last resumed after a silence
 }
 
+// activity is when a host answered probes or its VMs wrote to their disks: the latest stretch without a gap, and the
+// end of the one before.
+type activity struct{ first, last, before time.Time }
+
 type boot struct {
 	id          haven.BootID
 	first, last time.Time
 	lists       [sourceCount]vmList
 	stamp       Stamp
-	wrote       time.Time                // when a disk of its VMs was last found changed
+	activity    activity
 	running     map[haven.VMID]time.Time // since when the reports have shown each VM as running
 }
 
@@ -70,16 +74,18 @@ func (t *Tracker) find(host haven.HostID, id haven.BootID) *boot {
 	return nil
 }
 
+// add returns the record of a boot, which it may have to create. The boot was seen at the given time, unless that is zero.
 func (t *Tracker) add(host haven.HostID, id haven.BootID, at time.Time) *boot {
 	b := t.find(host, id)
 	if b == nil {
 		if t.hosts == nil || len(t.hosts) > maxHosts {
 			t.hosts = map[haven.HostID][]*boot{}
 		}
-		b = &boot{id: id, first: at}
+		b = &boot{id: id}
 		all := t.hosts[host]
 		t.hosts[host] = append(all[max(0, len(all)-maxBoots+1):], b)
 	}
+	b.first = cmp.Or(b.first, at)
 	if at.After(b.last) {
 		b.last = at
 	}
@@ -148,23 +154,33 @@ func (t *Tracker) BackdateStart(host haven.HostID, id haven.BootID, vm haven.VMI
 	}
 }
 
-// ObserveWrite records that a disk of a boot's VMs was found changed.
-func (t *Tracker) ObserveWrite(host haven.HostID, id haven.BootID, at time.Time) {
+// ObserveActivity records a sign of life that does not say which boot it came from, such as the answer to a probe.
+func (t *Tracker) ObserveActivity(host haven.HostID, id haven.BootID, at time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if b := t.find(host, id); b != nil && at.After(b.wrote) {
-		b.wrote = at
+	a := &t.add(host, id, time.Time{}).activity
+	if !at.After(a.last) {
+		return
 	}
+	if at.Sub(a.last) > Interval {
+		a.first, a.before = at, a.last
+	}
+	a.last = at
 }
 
-// LastWrite returns the latest time that ObserveWrite has recorded for a boot, or zero.
-func (t *Tracker) LastWrite(host haven.HostID, id haven.BootID) time.Time {
+// LastActivity returns the latest time that ObserveActivity has recorded for a boot, or zero. It leaves out a last
+// stretch that began after until.
+func (t *Tracker) LastActivity(host haven.HostID, id haven.BootID, until time.Time) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if b := t.find(host, id); b != nil {
-		return b.wrote
+	b := t.find(host, id)
+	switch {
+	case b == nil:
+		return time.Time{}
+	case b.activity.first.After(until):
+		return b.activity.before
 	}
-	return time.Time{}
+	return b.activity.last
 }
 
 // AddStamp records the stamp that a host found after a reboot.
@@ -181,7 +197,7 @@ func (t *Tracker) BootEndPeriod(host haven.HostID, id haven.BootID) (p Period, s
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b := t.find(host, id)
-	if b == nil {
+	if b == nil || b.last.IsZero() {
 		return p, s
 	}
 	p.LastSeen = b.last

@@ -97,8 +97,9 @@ func (e Evidence) date(s *ledger.State, vm haven.VMID, o ledger.Outage, previous
 	}
 	ends := []time.Time{listed.FirstMissing}
 	if o.CausedByHost() {
-		ends = append(ends, boot.FirstMissing, e.silentSince(s, o, boot))
-		if last := finalStamp(s, e.Seen, ledger.HostBoot{Host: o.Host, Boot: o.Boot}); last.Boot != "" {
+		b := ledger.HostBoot{Host: o.Host, Boot: o.Boot}
+		ends = append(ends, boot.FirstMissing, e.SilentSince(s, b, s.Incidents[o.Incident], o.Noticed))
+		if last := finalStamp(s, e.Seen, b); last.Boot != "" {
 			ends = append(ends, last.At.Add(lastalive.Interval))
 		}
 	}
@@ -115,24 +116,23 @@ func (e Evidence) date(s *ledger.State, vm haven.VMID, o ledger.Outage, previous
 	return o
 }
 
-// silentSince returns since when the host of an outage has been silent on every path, or zero. Its VMs count as down
-// from then on.
-func (e Evidence) silentSince(s *ledger.State, o ledger.Outage, boot lastalive.Period) time.Time {
-	upTo := o.Noticed
-	if !boot.FirstMissing.IsZero() { // Later verdicts may be about its next boot.
-		upTo = earlier(upTo, later(boot.FirstMissing.Add(-startUp), boot.LastSeen.Add(lastalive.Precision)))
+// SilentSince returns since when a boot, which is known to be over at until, had been silent on every path. Its VMs count
+// as down from then on. in is its incident, or nil.
+//
+// The master has watched the host during its term, and dates the silence by the last sign of life. A verdict may be
+// later, or rest on a heartbeat that was read late. Only for the time before its term does it need the ledger.
+func (e Evidence) SilentSince(s *ledger.State, b ledger.HostBoot, in *ledger.Incident, until time.Time) time.Time {
+	silent := func(d ledger.Decision) bool { return d.To == haven.VerdictSuspect || d.To.Actionable() }
+	boot, _ := e.Seen.BootEndPeriod(b.Host, b.Boot)
+	watchedSince := until // It has never seen the boot, or has forgotten it.
+	if !boot.LastSeen.IsZero() {
+		watchedSince = earlier(until, e.MasterSince)
 	}
-	silent := func(d ledger.Decision) bool {
-		if d.To == haven.VerdictUnknown || d.To == haven.VerdictUnreachable {
-			return !d.At.Before(e.MasterSince) // Only their master knows the signs of life that were seen meanwhile.
-		}
-		return d.To == haven.VerdictSuspect || d.To.Actionable()
+	since := cmp.Or(s.SilentSince(b, in, watchedSince, silent), watchedSince)
+	if !boot.FirstMissing.IsZero() { // Later answers may be those of its next boot.
+		until = earlier(until, later(boot.FirstMissing.Add(-startUp), boot.LastSeen.Add(lastalive.Precision)))
 	}
-	since := s.SilentSince(ledger.HostBoot{Host: o.Host, Boot: o.Boot}, s.Incidents[o.Incident], upTo, silent)
-	if since.IsZero() {
-		return since
-	}
-	return later(since, later(boot.LastSeen, e.Seen.LastWrite(o.Host, o.Boot)))
+	return later(since, later(boot.LastSeen, e.Seen.LastActivity(b.Host, b.Boot, until)))
 }
 
 // CorrectEndTimes returns the commands that move the end of outages back to when the new host saw the VM run.

@@ -74,31 +74,36 @@ func TestOutageStartIsDatedFromTheEvidence(t *testing.T) {
 	shutdown := changes{100: haven.VerdictShutdown}
 	at100, at580 := listing("1", 100, "v"), listing("1", 580, "v")
 	for name, tt := range map[string]struct {
-		cause              ledger.FreedBy
-		seen               seen
-		stamp              lastalive.Stamp
-		verdicts           changes
-		wrote, masterSince int
-		lastRan, from      int // it is noticed at 600
+		cause         ledger.FreedBy
+		seen          seen
+		stamp         lastalive.Stamp
+		verdicts      changes
+		active        []int // when the host answered or its VMs wrote
+		masterSince   int   // 600 unless it is set
+		lastRan, from int   // it is noticed at 600
 	}{
 		"nothing is known":                {cause: reboot, from: 600},
-		"a crash that is noticed late":    {cause: gone, seen: append(seen{at100}, withoutVMs(101, 599)...), lastRan: 100, from: 101},
-		"a crash while nobody looked":     {cause: gone, seen: append(seen{at100}, withoutVMs(400, 599)...), lastRan: 100, from: 400},
+		"a crash that is noticed late":    {cause: gone, seen: append(seen{at100}, withoutVMs(101, 599)...), masterSince: 1, lastRan: 100, from: 101},
+		"a crash while nobody looked":     {cause: gone, seen: append(seen{at100}, withoutVMs(400, 599)...), masterSince: 1, lastRan: 100, from: 400},
 		"a stop under an earlier term":    {cause: gone, seen: seen{at100, listing("1", 101)}, masterSince: 500, lastRan: 100, from: 600},
 		"an observer that lost track":     {cause: reboot, seen: seen{at100}, lastRan: 100, from: 600},
 		"a list from hours ago":           {cause: gone, seen: seen{listing("1", -7200, "v"), {Boot: "1", At: at(599)}}, from: 600},
 		"a silent host":                   {cause: proof, seen: seen{at100}, verdicts: changes{101: haven.VerdictSuspect, 108: haven.VerdictFailed}, lastRan: 100, from: 101},
 		"a reboot without the agent":      {cause: reboot, seen: seen{at100, listing("2", 105)}, verdicts: agentDown, lastRan: 100, from: 105},
-		"its next boot answers probes":    {cause: reboot, seen: seen{at100, listing("2", 200)}, verdicts: changes{101: haven.VerdictSuspect, 190: haven.VerdictAgentDown}, lastRan: 100, from: 101},
+		"its next boot answers probes":    {cause: reboot, seen: seen{at100, listing("2", 200)}, active: []int{190, 192}, masterSince: 1, lastRan: 100, from: 100},
+		"it answered without an agent":    {cause: proof, seen: seen{at100}, active: []int{102, 104, 300, 302}, masterSince: 1, lastRan: 100, from: 302},
+		"a heartbeat was read late":       {cause: proof, seen: seen{at100}, verdicts: changes{132: haven.VerdictAgentDown}, masterSince: 1, lastRan: 100, from: 100},
+		"it failed before this term":      {cause: proof, seen: seen{at100}, masterSince: 103, lastRan: 100, from: 103},
+		"its boot is forgotten":           {cause: proof, masterSince: 1, from: 600},
 		"an old list after a hang":        {cause: ledger.FreedByFence, seen: seen{listing("1", 601, "v")}, from: 600},
 		"started there again after a cut": {cause: ledger.FreedByFence, stamp: listing("1", 601, "v"), from: 600},
 		"a blackout":                      {cause: reboot, stamp: at100, lastRan: 100, from: 105},
 		"stopped before the blackout":     {cause: reboot, stamp: listing("1", 100), from: 105},
 		"the agent died long before":      {cause: reboot, stamp: at100, verdicts: agentDown, lastRan: 100, from: 600},
-		"its last writes were seen late":  {cause: proof, seen: seen{at580}, verdicts: unreachable, wrote: 582, lastRan: 580, from: 582},
-		"it wrote without heartbeats":     {cause: proof, seen: seen{at580}, verdicts: unreachable, wrote: 595, lastRan: 580, from: 595},
-		"another master saw its writes":   {cause: proof, seen: seen{at580}, verdicts: unreachable, masterSince: 590, lastRan: 580, from: 598},
-		"it ran on after an announcement": {cause: proof, seen: seen{listing("1", 130, "v"), listing("1", 160)}, verdicts: shutdown, lastRan: 130, from: 160},
+		"its last writes were seen late":  {cause: proof, seen: seen{at580}, verdicts: unreachable, active: []int{582}, masterSince: 1, lastRan: 580, from: 582},
+		"it wrote without heartbeats":     {cause: proof, seen: seen{at580}, verdicts: unreachable, active: []int{595}, masterSince: 1, lastRan: 580, from: 595},
+		"another master saw its writes":   {cause: proof, seen: seen{at580}, verdicts: unreachable, masterSince: 599, lastRan: 580, from: 598},
+		"it ran on after an announcement": {cause: proof, seen: seen{listing("1", 130, "v"), listing("1", 160)}, verdicts: shutdown, active: []int{599}, masterSince: 1, lastRan: 130, from: 160},
 		"only an announcement was seen":   {cause: proof, verdicts: shutdown, from: 600},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -107,13 +112,13 @@ func TestOutageStartIsDatedFromTheEvidence(t *testing.T) {
 			for _, l := range tt.seen {
 				tracker.Observe("a", lastalive.HelperHeartbeat, l)
 			}
-			if tt.wrote > 0 {
-				tracker.ObserveWrite("a", "1", at(tt.wrote))
+			for _, second := range tt.active {
+				tracker.ObserveActivity("a", "1", at(second))
 			}
 			if tt.stamp.Boot != "" {
 				tracker.AddStamp("a", tt.stamp)
 			}
-			wantBeginnings(t, s, Evidence{Seen: tracker, MasterSince: at(tt.masterSince)}, tt.lastRan, tt.from)
+			wantBeginnings(t, s, Evidence{Seen: tracker, MasterSince: at(cmp.Or(tt.masterSince, 600))}, tt.lastRan, tt.from)
 			// A master that has seen nothing keeps the record.
 			wantBeginnings(t, s, Evidence{Seen: new(lastalive.Tracker), MasterSince: at(601)}, tt.lastRan, tt.from)
 		})
@@ -136,9 +141,11 @@ func TestOutageDuringAnUpgradeHasOneBeginning(t *testing.T) {
 		s.Level = ledger.MinLevel
 		tracker.Observe("a", lastalive.HelperHeartbeat, listing("1", 100, "v"))
 		tracker.Observe("a", lastalive.HelperHeartbeat, listing("1", missing))
-		apply(t, s, CorrectStartTimes(s, Evidence{Seen: tracker}, at(601)))
+		tracker.ObserveActivity("a", "1", at(599))
+		e := Evidence{Seen: tracker, MasterSince: at(1)}
+		apply(t, s, CorrectStartTimes(s, e, at(601)))
 		o := s.VMs["v"].Outages[0]
-		if !o.From.Equal(want.From) || o.Dated != want.Dated || !o.LastRan.IsZero() || len(CorrectStartTimes(s, Evidence{Seen: tracker}, at(602))) > 0 {
+		if !o.From.Equal(want.From) || o.Dated != want.Dated || !o.LastRan.IsZero() || len(CorrectStartTimes(s, e, at(602))) > 0 {
 			t.Errorf("missing at %d: %+v, want %+v and no further change", missing, o, want)
 		}
 	}
@@ -147,7 +154,7 @@ func TestOutageDuringAnUpgradeHasOneBeginning(t *testing.T) {
 func TestOutageSaysWhetherItWaitedForAMaster(t *testing.T) {
 	for masterBack, want := range map[int]bool{50: false, 590: true, 700: false} {
 		s, tracker := withOutage(ledger.Outage{LastRan: at(100), From: at(101), Noticed: at(600), Until: at(610), To: "b", Cause: ledger.FreedByReboot})
-		apply(t, s, CorrectStartTimes(s, Evidence{Seen: tracker, ClusterSince: at(masterBack)}, at(710)))
+		apply(t, s, CorrectStartTimes(s, Evidence{Seen: tracker, MasterSince: at(590), ClusterSince: at(masterBack)}, at(710)))
 		if got := s.VMs["v"].Outages[0].NoMaster; got != want {
 			t.Errorf("a master again at %d: got %t", masterBack, got)
 		}

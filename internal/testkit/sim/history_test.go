@@ -2,7 +2,9 @@ package sim_test
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -166,4 +168,64 @@ func TestClosedIncidentKeepsItsCause(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Ceph stalls for all hosts when one loses its power, and delivers that host's last heartbeats only afterwards.
+func TestPulledPlugOnCephKeepsItsTime(t *testing.T) {
+	onCeph(t, func(s cephSite) {
+		if !s.watchdog {
+			s.After(90*time.Second, func() { s.ConfirmDead(s.h) })
+		}
+		failed := time.Now()
+		unplugHost(s.desk)
+		var deadline time.Time
+		for time.Since(failed) < 80*time.Second {
+			s.Sleep(time.Second / 2)
+			st, err := s.Status(s.at)
+			if err != nil {
+				continue // The master is being elected.
+			}
+			for _, about := range st.Summaries {
+				deadline = checkAfterPulledPlug(s.desk, about, failed, deadline)
+			}
+		}
+		s.Recovered(15*time.Minute, s.h.N())
+		s.Sleep(5 * time.Second)
+		if o := s.latestOutage(s.h.N()); o.AtLeast || o.From.Sub(failed).Abs() > 3*time.Second || o.DownBy.Sub(failed) > 6*time.Second {
+			s.Broken("%s failed at %s; recorded is %+v", s.h.ID, failed, o)
+		}
+		s.expect("haven explain {host}", cli.ExitOK, `restarted on \S+ within`)
+	})
+}
+
+var (
+	stoppedAgo = regexp.MustCompile(`stopped (?:responding|reporting) (just now|(?:\d+ (?:min|s) )+)`)
+	resetsIn   = regexp.MustCompile(`resets it in about ([^,]+),`)
+)
+
+// checkAfterPulledPlug checks one summary of the status. It returns the watchdog's deadline, as far as it has been shown.
+func checkAfterPulledPlug(d *desk, about client.Summary, failed, deadline time.Time) time.Time {
+	const slack = 6 * time.Second
+	length := func(text string) time.Duration {
+		l, err := time.ParseDuration(strings.NewReplacer("just now", "0s", " ", "", "min", "m").Replace(text))
+		if err != nil {
+			d.Broken("%v", err)
+		}
+		return l
+	}
+	if strings.Contains(about.Next, "repair its mounts") {
+		d.Broken("%s: %s", about.Title, about.Next)
+	}
+	if m := stoppedAgo.FindStringSubmatch(about.Happened); m != nil && (time.Since(failed)-length(m[1])).Abs() > slack {
+		d.Broken("after %s: %s", time.Since(failed), about.Happened)
+	}
+	m := resetsIn.FindStringSubmatch(about.Next)
+	if m == nil {
+		return deadline
+	}
+	shown := time.Now().Add(length(m[1]))
+	if !deadline.IsZero() && shown.Sub(deadline) > slack {
+		d.Broken("the countdown has gone back by %s: %s", shown.Sub(deadline), about.Next)
+	}
+	return shown
 }

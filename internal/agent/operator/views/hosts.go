@@ -245,7 +245,8 @@ func betterPath(a, b client.PathView) client.PathView {
 }
 
 // hostWatchdog returns the view of a host's armed watchdog, or nil. The countdown is shown only
-// while the host is suspected, and only by the master, which alone acts on it.
+// while the host is suspected, and only by the master, which alone acts on it. It is left out for a host that is
+// still being checked, because a heartbeat that has not been read yet would move the deadline back.
 func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatchdog {
 	if !h.Watchdog.Armed() {
 		return nil
@@ -257,7 +258,8 @@ func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatc
 		c, counted = j.Watchdogs[h.ID]
 	}
 	counting := known && counted && c.Boot == h.Boot
-	if counting && jh.Suspected && vw.d.Consensus.IsMaster() {
+	checked := jh.Suspected && jh.Verdict != haven.VerdictSuspect
+	if counting && checked && vw.d.Consensus.IsMaster() {
 		v.State, v.Why, v.WhyText, v.Left = string(c.State), c.Why, c.Why, client.MillisOf(c.Left)
 	}
 	v.Stopped = (h.ConfirmedOff() && !h.HasProof()) || (c.Withdrawn && jh.Verdict != haven.VerdictHealthy)

@@ -79,7 +79,7 @@ func (r *viewBuilder) withIncidentTexts(v client.Incident) client.Incident {
 func (r *viewBuilder) bareIncident(in *ledger.Incident) client.Incident {
 	v := client.Incident{
 		ID: in.ID, Host: in.Host, Boot: in.Boot, Step: in.Step, Verdict: in.Verdict, Hold: withoutCountdown(recovery.IncidentHold(in), r.facts.Stale),
-		SuspectedAt: in.SuspectedAt, OpenedAt: in.OpenedAt, FailedAt: r.s.FailedAt(in, r.facts.Now), ClosedAt: in.ClosedAt,
+		SuspectedAt: in.SuspectedAt, OpenedAt: in.OpenedAt, FailedAt: r.failedAt(in), ClosedAt: in.ClosedAt,
 		Outcome: in.Outcome, Proof: in.Proof, Dropped: in.Dropped, Response: in.Response, PartialProof: in.PartialProof, VMs: r.incidentVMs(in), Stopped: r.stoppedVMs(in),
 		ActionRequired: actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Incident == in.ID }),
 	}

@@ -54,6 +54,26 @@ func (r *viewBuilder) outageOf(in client.Incident) summary.OutageRelation {
 	return summary.NoOutage
 }
 
+// failedAt is like [ledger.State.FailedAt], with what the master has seen itself.
+func (r *viewBuilder) failedAt(in *ledger.Incident) time.Time {
+	at := r.s.FailedAt(in, r.facts.Now)
+	if at.IsZero() {
+		return at
+	}
+	term := r.vw.d.Master.CurrentTerm()
+	if term == nil {
+		return at
+	}
+	evidence := r.vw.d.Master.OutageEvidence(term, r.facts.Now)
+	switch silent := evidence.SilentSince(r.s, ledger.HostBoot{Host: in.Host, Boot: in.Boot}, in, at); {
+	case !silent.After(in.OpenedAt):
+		return time.Time{}
+	case silent.Before(at):
+		return silent
+	}
+	return at
+}
+
 func incidentVM(vm *ledger.VM) client.IncidentVM {
 	return client.IncidentVM{VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold}
 }

@@ -148,6 +148,23 @@ func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duratio
 	return o
 }
 
+// trackActivity records when a host last answered a probe or its VMs wrote, so that its silence can be dated.
+func (lp *Loop) trackActivity(now time.Time, h *detector.Host) {
+	observe := func(at time.Duration) {
+		lp.d.Evidence.LastAlive.ObserveActivity(h.ID, h.Boot, now.Add(at-lp.d.Clock.At(now)))
+	}
+	for _, d := range h.Disks {
+		if d.Active == haven.Yes {
+			observe(d.At - d.Quiet)
+		}
+	}
+	for _, p := range h.Probes {
+		if p.Result == haven.Yes {
+			observe(p.Finished)
+		}
+	}
+}
+
 // trackHeartbeats records when each host and its VMs were last seen in a heartbeat. If this agent becomes
 // the master, it can then tell when an outage began.
 func (lp *Loop) trackHeartbeats(now time.Time, snaps []storagebeat.Snapshot) {
@@ -283,11 +300,7 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
 		h.Disks = lp.diskProbe.evidence.view(h.ID)
-		for _, d := range h.Disks {
-			if d.Active == haven.Yes {
-				lp.d.Evidence.LastAlive.ObserveWrite(h.ID, h.Boot, now.Add(d.At-d.Quiet-lp.d.Clock.At(now)))
-			}
-		}
+		lp.trackActivity(now, h)
 	}
 	since := now.Add(-lp.d.Config.Current().Detection.Silence)
 	var readings []evidence.NeighbourHeartbeats
