@@ -47,6 +47,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 	f.NextHops = pl.votersHops(others)
 	f.Served = pl.ServedStorage()
 	unseen := pl.whyDisksUnobservable(m, others)
+	droppedOut := pl.droppedOutUnderNewMaster(m, now)
 	for _, id := range pl.d.Hosts.All() {
 		h := f.Hosts[id]
 		result, _ := j.Host(id)
@@ -60,7 +61,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.MasterLinkDown = (!h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)) ||
 			(f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id]))
 		unsteady := result.Flapping && pl.d.Clock.At(now)-result.Since < steadyAfter(result.FlappedFor)
-		h.Flaps = unsteady || pl.dropsOutUnderNewMaster(m, id, now)
+		h.Flaps = unsteady || droppedOut[id]
 		h.StoreFlaps = pl.markUnreliableStores(id, h.Stores)
 		if h.StoreFlaps && h.Stores[f.VotingStore] == haven.No {
 			h.StoreVoteError = cmp.Or(h.StoreVoteError, "it keeps dropping out")
@@ -88,15 +89,26 @@ func steadyAfter(flappedFor time.Duration) time.Duration {
 	return min(max(2*flappedFor, evidence.DropoutWindow), longest)
 }
 
-// dropsOutUnderNewMaster reports whether a healthy host has stopped reporting to a master that has only just begun.
-// Such a master may not have counted the host's dropouts before, so it cannot tell that the reports will stay away.
-func (pl *Planner) dropsOutUnderNewMaster(m *master.Term, id haven.HostID, now time.Time) bool {
+// droppedOutUnderNewMaster returns the healthy hosts that have dropped out once since a new master began, or have
+// stopped reporting to it. Such a master may not have counted their earlier dropouts, so one has to be enough.
+func (pl *Planner) droppedOutUnderNewMaster(m *master.Term, now time.Time) map[haven.HostID]bool {
 	if now.Sub(m.ReadyAt) >= evidence.DropoutWindow {
-		return false
+		return nil
 	}
-	in, report := m.LastInput(), pl.d.Evidence.ReportOf(id)
-	stoppedReporting := report != nil && in.Now.Sub(report.At) > pl.d.Hosts.ConnectedTimeout()
-	return stoppedReporting && in.Hosts[id].Verdict == haven.VerdictHealthy
+	in, dropped := m.LastInput(), map[haven.HostID]bool{}
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, d := range s.Decisions {
+			if d.Term == m.Term && d.From == haven.VerdictHealthy && d.To == haven.VerdictSuspect {
+				dropped[d.Host] = true
+			}
+		}
+	})
+	for id := range in.Hosts {
+		report := pl.d.Evidence.ReportOf(id)
+		stoppedReporting := report != nil && in.Now.Sub(report.At) > pl.d.Hosts.ConnectedTimeout()
+		dropped[id] = (dropped[id] || stoppedReporting) && in.Hosts[id].Verdict == haven.VerdictHealthy
+	}
+	return dropped
 }
 
 // onlyMasterMisses reports whether only the link between a host and the master seems broken: the host has
