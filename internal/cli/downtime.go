@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) downtime() *cobra.Command {
@@ -101,13 +100,4 @@ func (a *app) showOutages(all []client.Outage) {
 		t.row([]string{o.From.UTC().Format(time.DateTime), o.DurationText, string(o.Incident)}, o.Text)
 	}
 	a.printTable(t)
-}
-
-// outagesLine sums up the outages of a VM that has some.
-func (a *app) outagesLine(v *client.VMDowntime) string {
-	ago := plain.Duration(a.Now().Sub(v.Outages[0].From))
-	if len(v.Outages) == 1 {
-		return fmt.Sprintf("1, which began %s ago: down for %s", ago, v.Outages[0].DurationText)
-	}
-	return fmt.Sprintf("%d, %s in total; the latest began %s ago", len(v.Outages), v.TotalText, ago)
 }

@@ -109,7 +109,7 @@ func explainAs[T any](e explainer, path string, show func(T) error) error {
 	return nil
 }
 
-// show prints a summary, or with --verbose the details. outages is a line about those of a VM, or empty.
+// show prints a summary, or with --verbose the details. outages, unless it is empty, takes the place of the last line.
 func (e explainer) show(s client.Summary, outages string, details func()) {
 	if e.verbose {
 		details()
@@ -123,19 +123,16 @@ func (e explainer) show(s client.Summary, outages string, details func()) {
 	if s.Guests != "" {
 		room -= len(guests)
 	}
-	if outages != "" {
-		room -= len(e.a.fieldLines(outages))
-	}
 	e.a.showSummary(s, room)
 	if s.Guests != "" {
 		e.a.printField("Guests", strings.Join(guests, " "))
 	}
-	if outages != "" {
-		e.a.printField("Outages", outages)
-	}
-	if s.Incident != "" && string(s.Incident) != e.name {
+	switch {
+	case outages != "":
+		e.a.printField("Outages", outages+"; add --verbose to list them")
+	case s.Incident != "" && string(s.Incident) != e.name:
 		e.a.printField("Details", fmt.Sprintf("add --verbose, or see incident %s", s.Incident))
-	} else {
+	default:
 		e.a.printField("Details", "add --verbose")
 	}
 }
@@ -168,8 +165,8 @@ func (e explainer) vm() error {
 			v.Summary.Guests = v.Verification.Sentence() + "."
 		}
 		outages := ""
-		if v.Downtime != nil {
-			outages = e.a.outagesLine(v.Downtime)
+		if d := v.Downtime; d != nil && len(d.Outages) > 1 {
+			outages = fmt.Sprintf("%d, %s in total", len(d.Outages), d.TotalText)
 		}
 		e.show(v.Summary, outages, func() {
 			e.a.showSummary(v.Summary, 0)

@@ -138,10 +138,13 @@ func TestExplainShowsTheOutagesOfAnUnprotectedVM(t *testing.T) {
 		d.Sleep(30 * time.Second)
 		d.h.PowerOff(false)
 		d.Sleep(time.Minute)
-		d.expect("haven explain {vm}", cli.ExitOK, "{host} lost power", "Outages 1, which began 1 min", "!no record")
+		d.expect("haven explain {vm}", cli.ExitOK, "{host} lost power", "!no record")
+		d.expect("haven explain {vm} --verbose", cli.ExitOK, "1 min .* {host} failed; still down")
 		d.h.PowerOn()
-		d.untilRejoined(d.h)
-		d.h.Machine.UserStartDefined(d.vm()) // It may have started with its host.
+		d.Until("the record of its new boot", 2*time.Minute, recorded(func(vm *ledger.VM) bool { return vm.OwnerBoot == d.h.Boot() }))
+		if !d.h.Machine.UserStartDefined(d.vm()) {
+			d.Broken("the VM did not start")
+		}
 		d.Until("the end of the outage", 2*time.Minute, recorded(func(vm *ledger.VM) bool { return vm.Outages[0].To == d.h.ID }))
 		d.expect("haven explain {vm} --verbose", cli.ExitOK, "{host} lost power", "{host} failed; restarted on {host}")
 		d.expect("haven downtime {vm}", cli.ExitOK, "not protected, so only the failures of its host", "!%")
