@@ -135,6 +135,7 @@ func TestPredictionSeeds(t *testing.T) {
 		271405112, // The only host that reached the BMCs had announced a shutdown, and was not asked to relay.
 		271415028, // A witness becomes the master during packet loss, and has not counted three dropouts yet.
 		271600097, // The status says no for a VM whose cancelled migration left a process on an isolated host.
+		280100009, // Without a store, only the failing master had the report of its unprotected VM.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }

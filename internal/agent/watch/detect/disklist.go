@@ -36,12 +36,20 @@ func (dp *DiskProbe) listDisks(host haven.HostID, c vmOwnership) (disks []peer.W
 			add(peer.WatchedDisk(d))
 		}
 	}
-	// VMs in the host's last report that the ledger does not list also write, to unknown disks.
+	// VMs in the host's last report that the ledger does not list also write, to unknown disks. A master that has no
+	// report, as after the failure of its predecessor, knows the recorded ones.
+	others := c.recorded[host]
 	if rep := dp.d.Evidence.ReportOf(host); rep != nil {
+		others = nil
 		for _, info := range rep.LastInventory.VMs {
-			if info.State.Present() && !listed[info.ID] && elsewhere[info.ID] == "" {
-				add(peer.WatchedDisk{VM: info.ID, Blind: "it ran there, but is assigned to another host"})
+			if info.State.Present() {
+				others = append(others, info.ID)
 			}
+		}
+	}
+	for _, id := range others {
+		if !listed[id] && elsewhere[id] == "" {
+			add(peer.WatchedDisk{VM: id, Blind: "it runs there, but is not protected or is assigned to another host"})
 		}
 	}
 	slices.SortStableFunc(disks, func(x, y peer.WatchedDisk) int { return cmp.Compare(x.VM, y.VM) })
@@ -89,12 +97,15 @@ func guestVM(g ledger.Guest) ownedVM {
 type vmOwnership struct {
 	owned     map[haven.HostID][]ownedVM
 	elsewhere map[haven.VMID]haven.HostID
+	// recorded has the unprotected VMs that were last known to run on each host.
+	recorded map[haven.HostID][]haven.VMID
 }
 
 // collectOwnership scans all VMs once, for any number of hosts. It skips VMs that their user stopped, since
 // those write nothing.
 func (dp *DiskProbe) collectOwnership(hosts ...haven.HostID) vmOwnership {
-	c, owners := vmOwnership{map[haven.HostID][]ownedVM{}, map[haven.VMID]haven.HostID{}}, map[haven.VMID]haven.HostID{}
+	c := vmOwnership{owned: map[haven.HostID][]ownedVM{}, elsewhere: map[haven.VMID]haven.HostID{}, recorded: map[haven.HostID][]haven.VMID{}}
+	owners := map[haven.VMID]haven.HostID{}
 	for _, id := range hosts {
 		c.owned[id] = nil
 	}
@@ -102,6 +113,11 @@ func (dp *DiskProbe) collectOwnership(hosts ...haven.HostID) vmOwnership {
 		for id, vm := range s.VMs {
 			if vms, asked := c.owned[vm.Owner]; asked && (vm.Phase == ledger.PhaseOrdered || (vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning)) {
 				c.owned[vm.Owner], owners[id] = append(vms, ownedVM{id: id, definition: vm.Definition}), vm.Owner
+			}
+		}
+		for id, vm := range s.Recorded {
+			if _, asked := c.owned[vm.Owner]; asked && vm.Desired == ledger.DesiredRunning && s.IsLiveBoot(vm.Owner, vm.OwnerBoot) {
+				c.recorded[vm.Owner] = append(c.recorded[vm.Owner], id)
 			}
 		}
 		for _, id := range hosts {

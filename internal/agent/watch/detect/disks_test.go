@@ -269,7 +269,7 @@ func TestDiskListCoversEveryVMTheHostMayRun(t *testing.T) {
 		{VM: id(3), Path: "/pool/3"},
 		{VM: id(6), Blind: "its definition cannot be read: empty"},
 		{VM: id(7), Blind: "it is on kvm-03"},
-		{VM: id(8), Blind: "it ran there, but is assigned to another host"},
+		{VM: id(8), Blind: "it runs there, but is not protected or is assigned to another host"},
 	}
 	if partial || !slices.Equal(got, want) {
 		t.Errorf("got %+v, %t\nwant %+v", got, partial, want)
