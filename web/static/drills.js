@@ -102,7 +102,7 @@ function result(host) {
   const status = job.running ? "Running the drill. This takes up to 15 s …" : job.error ? `The drill did not run: ${job.error}` : "Times are estimates.";
   return part("result", `Drill of ${host}`,
     el("p", { id: "drill", class: job.error && !job.running ? "note bad" : "dim" },
-      !job.running && job.result && el("span", { "data-key": "age" }, lastRun(job), " "), el("span", { role: "status", "data-key": "status" }, status)),
+      !job.running && job.result && el("span", { "data-key": "age" }, lastRun(job) + " "), el("span", { role: "status", "data-key": "status" }, status)),
     !job.running && job.result && el("div", { class: whyPast(job) ? "past" : null, "data-key": "outcome" }, outcome(job.result)));
 }
 

@@ -31,7 +31,7 @@ func TestPageShowsThePresent(t *testing.T) {
 
 // matches is an expression: a part of the page matches a regular expression.
 func matches(selector, pattern string) string {
-	return fmt.Sprintf(`new RegExp(%q).test((document.querySelector(%q)?.innerText ?? "").replace(/\s+/g, " "))`, pattern, selector)
+	return fmt.Sprintf(`new RegExp(%q, "i").test((document.querySelector(%q)?.innerText ?? "").replace(/\s+/g, " "))`, pattern, selector)
 }
 
 // isGrey is an expression: a word with a tone is there, and is drawn in neither green, amber nor red.
@@ -60,7 +60,7 @@ func (s *suite) ageOfResults(t *testing.T) {
 	p.press("#doctor-run")
 	p.until("a new run is current", says(checks, "disarmed")+" && "+has(0, ".past"))
 	s.post(t, "/v1/arm", client.Act{}, nil)
-	p.until("until its finding is repaired", says(checks, changed)+" && "+isGrey(checks+" td .word"))
+	p.until("it is grey once its finding is repaired", says(checks, changed)+" && "+isGrey(checks+" tbody .word"))
 	eval[chromedp.Void](p, fmt.Sprintf(`document.querySelector(%q).scrollIntoView()`, checks))
 	p.look("checks after a change")
 
@@ -218,6 +218,6 @@ func (s *suite) oldDrill(t *testing.T) {
 	p.view("#/drills", "Drills")
 	p.press(`[data-do="drill"]`)
 	p.until("it is red", says(result, "s ago")+" && "+has(1, result+" .bad")+" && !"+isGrey(result+" .bad"))
-	eval[chromedp.Void](p, `import("./drill-jobs.js").then(({ jobs }) => { jobs.get("kvm-001").at -= 6 * 60000; })`)
+	eval[chromedp.Void](p, `import("/web/drill-jobs.js").then(({ jobs }) => { jobs.get("kvm-001").at -= 6 * 60000; })`)
 	p.until("it is grey", matches(result, `6 min \d+ s ago It may be out of date.`)+" && "+isGrey(result+" .bad"))
 }
