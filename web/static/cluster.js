@@ -79,7 +79,7 @@ function plan(asked) {
   const obstacle = p.no_majority || (p.problem && (p.vms[0]?.held_why || p.problem.detail));
   return el("div", { "data-key": "plan" },
     p.summary && el("p", { class: "lead" }, el("span", { class: "word wraps " + outcomeTone(p.outcome) }, p.summary)),
-    obstacle && el("p", { class: "note bad" }, `Cause: ${obstacle}. `, p.problem?.fix && `${p.problem.fix} `, "The hosts below assume that this is fixed."),
+    obstacle && el("p", { class: "note bad" }, `Cause: ${obstacle}. The plan below assumes that this is fixed. `, p.problem?.fix),
     p.vms.length > 0 && table("Where the VMs would go", ["VM", "Priority", "#Memory", "To", "Why", "#Down for"], p.vms.map((vm) => ({
       key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), vm.priority, memory(vm.memory_mib), target(vm), [vm.held_why, vm.why, ...(vm.notes || [])].filter(Boolean).join("; "), vm.runs_ms === undefined || vm.recovers !== "yes" ? "" : duration((p.proved_ms || 0) + vm.runs_ms)],
       sort: { 1: priorityRank(vm.priority), 2: vm.memory_mib, 5: vm.runs_ms },

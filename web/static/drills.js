@@ -43,7 +43,7 @@ import { age, plural } from "./words.js";
  * @property {{sentence: string, advice?: string}[]} [locks]
  */
 
-/** @typedef {{host: string, role: string, verdict: string, vms: number}} Host */
+/** @typedef {{host: string, role: string, verdict: string, vms: number, proof?: object}} Host */
 
 /** @type {(vm: DrillVM) => unknown} where the VM would restart, or else why not */
 function destination(vm) {
@@ -135,7 +135,7 @@ export const drills = {
         { head: "State", cell: (h) => stateWord(h.verdict) },
         { head: "Protected VMs", cell: (h) => h.vms, number: true },
         { head: "Result", cell: latest },
-        ...(may("operator") ? [{ head: "Drill", cell: (/** @type {Host} */ h) => button("drill", { host: h.host }) }] : []),
+        ...(may("operator") ? [{ head: "Drill", cell: (/** @type {Host} */ h) => !h.proof && button("drill", { host: h.host }) }] : []),
       ], { noun: "host", pageSize: 25 })),
     ];
   },
