@@ -37,7 +37,7 @@ func (s *suite) closedIncidentKeepsItsCause(t *testing.T) {
 	p.write("#filter", "network")
 	p.until("the filter finds it by its cause", says("tbody tr", string(host.ID)+" is healthy again after a network failure"))
 	p.look("closed incident with its cause")
-	p.write("#filter", "storage")
+	p.view("#/incidents?q=storage", "Incidents")
 	p.until("another cause finds nothing", says("main", "Nothing matches the filter."))
 }
 
