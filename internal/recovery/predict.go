@@ -46,6 +46,7 @@ const (
 	FaultLoneReader            // the survivors' store lacks a heartbeat that they need: a second one, or the host's
 	FaultProofMayBeLate        // the survivors lack stores, so they confirm a power loss only if they are quick
 	FaultRouter                // the survivors would lose a next hop, which is a VM on the failed host
+	FaultRouterUnknown         // no survivor knows its next hop to a fence device
 	FaultServer                // the survivors would lose storage that the failed host serves
 	FaultLeaseStore            // no survivor reads a store that extends the host's storage lease
 	FaultLeaseFallsShort       // the host's storage lease would not stop all its VMs, or its sessions could not be ended

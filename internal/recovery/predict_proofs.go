@@ -65,6 +65,8 @@ func (f *failure) deviceObstacles(devices ...Device) (all Obstacles) {
 			o.Fault = FaultDevice
 			o.Device = d
 			o.Pending = !d.Tested && d.Failure == fencing.FailureNone
+		case f.nextHopUnknown(Destination{Host: f.h.ID, Device: d.Name}):
+			o.Fault, o.Device, o.Pending = FaultRouterUnknown, d, true
 		default:
 			continue
 		}

@@ -32,6 +32,7 @@ func (d Destination) String() string {
 }
 
 // NextHops has the MAC addresses to which a voter sends its packets, one for each address of a destination.
+// An entry without any means that the voter does not know that next hop.
 type NextHops map[Destination][]string
 
 // router is a VM that is a next hop. It may also be the destination itself.
@@ -128,6 +129,23 @@ func (f *failure) cutOffBy(to Destination) (host haven.HostID) {
 		}
 	}
 	return host
+}
+
+// nextHopUnknown reports whether no surviving voter knows its next hop to a destination, so that it may be a VM on a
+// failed host.
+func (f *failure) nextHopUnknown(to Destination) bool {
+	missing := false
+	for _, voter := range f.f.Voters {
+		macs, listed := f.f.NextHops[voter][to]
+		switch {
+		case !f.survives(voter):
+		case len(macs) > 0:
+			return false
+		case listed:
+			missing = true
+		}
+	}
+	return missing && slices.ContainsFunc(f.failed, func(id haven.HostID) bool { return f.ActiveVMs(id) > 0 })
 }
 
 // detectWithoutRouters adds the loss of the quorum or of all stores, if only a lost next hop or server causes it.

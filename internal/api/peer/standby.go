@@ -36,7 +36,7 @@ type StandbyAnswer struct {
 	NoRecordOf []haven.HostID `json:"no_record_of,omitempty"`
 	// MasterHeartbeats is set if this voter sees the master's heartbeat advance, which a master with a slow store cannot.
 	MasterHeartbeats bool `json:"master_beats,omitempty"`
-	// NextHops lists the next hops that the voter's kernel knows.
+	// NextHops lists the voter's next hops. One that it does not know has no MAC address.
 	NextHops []NextHop `json:"next_hops,omitempty"`
 }
 

@@ -34,6 +34,9 @@ func describe(o recovery.Obstacle) finding {
 		x = deviceFinding(o.Host, o.Device)
 	case recovery.FaultRouter:
 		x = routerFinding(o.Host, o.Hold.Detail)
+	case recovery.FaultRouterUnknown:
+		x = blocking(client.CauseRouterVM, o.Host, "no other host knows its next hop to fence device "+o.Device.Name+" yet, which may be a VM on this host",
+			"If this lasts, check the device's address, and run: haven fence test {host}")
 	case recovery.FaultServer:
 		x = serverFinding(o.Host, o.Hold.Detail)
 	case recovery.FaultLibvirt:

@@ -25,11 +25,19 @@ type neighbour struct {
 }
 
 // MACs returns the next hop of each address: its router, or on the same link the machine itself. It
-// leaves out addresses without a route, and next hops that the kernel has not resolved.
+// leaves out addresses without a route over Ethernet. A next hop that the kernel has not resolved is "".
 func MACs(addrs []netip.Addr) (map[netip.Addr]string, error) {
 	known, err := neighbours()
 	if err != nil {
 		return nil, fmt.Errorf("read the neighbour table: %w", err)
+	}
+	links, err := net.Interfaces()
+	if err != nil {
+		return nil, fmt.Errorf("list the interfaces: %w", err)
+	}
+	ethernet := map[uint32]bool{}
+	for _, link := range links {
+		ethernet[uint32(link.Index)] = len(link.HardwareAddr) == 6
 	}
 	// The kernel answers before the request returns, so nothing has to block.
 	fd, err := syscall.Socket(syscall.AF_NETLINK, syscall.SOCK_RAW|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, syscall.NETLINK_ROUTE)
@@ -43,7 +51,7 @@ func MACs(addrs []netip.Addr) (map[netip.Addr]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("look up the route to %s: %w", addr, err)
 		}
-		if mac, found := known[hop]; found {
+		if mac, found := known[hop]; found || ethernet[hop.link] {
 			macs[addr] = mac
 		}
 	}

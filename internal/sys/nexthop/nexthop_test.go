@@ -49,7 +49,7 @@ func TestNextHopsInNetworkNamespaces(t *testing.T) {
 		return
 	}
 	ip := netip.MustParseAddr
-	if got, err := MACs([]netip.Addr{ip("10.1.0.11")}); err != nil || len(got) > 0 {
+	if got, err := MACs([]netip.Addr{ip("10.1.0.11")}); err != nil || !maps.Equal(got, map[netip.Addr]string{ip("10.1.0.11"): ""}) {
 		t.Fatalf("before any traffic: %v, %v", got, err)
 	}
 	if out, err := exec.CommandContext(t.Context(), "ip", "neigh", "show", "10.0.0.1").CombinedOutput(); err != nil || len(out) > 0 {
@@ -64,9 +64,10 @@ func TestNextHopsInNetworkNamespaces(t *testing.T) {
 		ip("10.1.0.12"): otherMAC,  // a longer prefix
 		ip("10.1.0.13"): otherMAC,  // a routing rule
 		ip("fd01::5"):   otherMAC, ip("10.3.0.5"): otherMAC,
+		ip("10.0.0.99"): "", // an unknown neighbour
+		ip("10.4.0.5"):  "", // a router that is known only on another link
 	}
-	// No route, its own address, an unknown neighbour, and a router that is known only on another link.
-	without := []netip.Addr{ip("10.9.0.1"), ip("10.0.0.11"), ip("10.0.0.99"), ip("10.4.0.5")}
+	without := []netip.Addr{ip("10.9.0.1"), ip("10.0.0.11")} // no route, and its own address
 	if got, err := MACs(slices.AppendSeq(without, maps.Keys(want))); err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}

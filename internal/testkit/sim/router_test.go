@@ -89,6 +89,44 @@ func TestReadinessNamesARouterVM(t *testing.T) {
 	}))
 }
 
+// The kernel has no neighbour entry for the router until the host has sent something, and drops an unused one.
+func TestMissingNextHopIsUnknown(t *testing.T) {
+	var resolved atomic.Bool
+	resolved.Store(true)
+	s := withRouter(sim.Scenario{VMs: 3}, func(c *sim.Cluster, route func(routing)) {
+		route(toBMCs)
+		resolved.Store(false)
+		c.Sleep(time.Minute)
+		expectRouter(c, client.LevelBlocking, "fence device bmc of ")
+		for _, h := range c.Hosts() {
+			restartAgent(c, h)
+		}
+		c.Sleep(time.Minute)
+		st, p := untilListed(c, time.Minute, client.CauseRouterVM, client.LevelPending)
+		if st.Healthy || !slices.Contains(p.Hosts, c.At(2).ID) || forecastOf(*st.Readiness, c.At(2)).Hang.Recovers != haven.Unknown {
+			c.Broken("without a next hop: %s %+v", st.Sentence, st.Readiness)
+		}
+		resolved.Store(true)
+		c.Sleep(15 * time.Second)
+		expectRouter(c, client.LevelBlocking, "fence device bmc of ")
+	})
+	withRoutes := s.Wrap
+	s.Wrap = func(h *sim.Host, d *agent.Deps) {
+		withRoutes(h, d)
+		kernel := d.NextHops
+		d.NextHops = func(addrs []netip.Addr) (map[netip.Addr]string, error) {
+			macs, err := kernel(addrs)
+			for addr := range macs {
+				if !resolved.Load() && toBMCs(h, addr) {
+					macs[addr] = ""
+				}
+			}
+			return macs, err
+		}
+	}
+	run(t, s)
+}
+
 func TestRouterVMOnlyWarnsIfThereIsAnotherWay(t *testing.T) {
 	run(t, withRouter(sim.Scenario{VMs: 3, Watchdogs: true, Stores: 2, SparePaths: 1}, func(c *sim.Cluster, route func(routing)) {
 		route(toBMCs)

@@ -1,6 +1,7 @@
 package predict
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -12,13 +13,19 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// hopsValidFor is how long the next hops from the kernel's routing and neighbour tables are cached.
-const hopsValidFor = 30 * time.Second
+// hopsValidFor is how long the next hops from the kernel's routing and neighbour tables are cached. While a forecast
+// waits for one of them, they are cached only for missingHopValidFor.
+const (
+	hopsValidFor       = 30 * time.Second
+	missingHopValidFor = 2 * time.Second
+)
 
 // ownHops caches this host's next hops. It is immutable.
 type ownHops struct {
 	at   time.Time
 	hops []peer.NextHop
+	// macs has the last known next hop of each address. The kernel forgets those that are not in use.
+	macs map[netip.Addr]string
 }
 
 // nextHops returns the MAC addresses of this host's next hops towards the stores, voters and fence
@@ -28,32 +35,52 @@ func (pl *Planner) nextHops(fresh bool) []peer.NextHop {
 	if pl.d.NextHops == nil {
 		return nil
 	}
-	last := pl.ownHops.Load()
-	if last == nil || fresh || time.Since(last.at) >= hopsValidFor {
-		last = &ownHops{time.Now(), pl.readNextHops()}
+	last := cmp.Or(pl.ownHops.Load(), &ownHops{})
+	validFor := hopsValidFor
+	if slices.ContainsFunc(last.hops, pl.awaitsHop) {
+		validFor = missingHopValidFor
+	}
+	if fresh || time.Since(last.at) >= validFor {
+		last = pl.readNextHops(last.macs)
 		pl.ownHops.Store(last)
 	}
 	return last.hops
 }
 
-func (pl *Planner) readNextHops() []peer.NextHop {
+// awaitsHop reports whether a next hop is unknown, and leads to a fence device that this host would have to use.
+func (pl *Planner) awaitsHop(hop peer.NextHop) bool {
+	leader, _ := pl.d.Consensus.Master()
+	return len(hop.MACs) == 0 && hop.Device != "" && (leader == pl.d.Host || leader == hop.Host)
+}
+
+// readNextHops asks the kernel. A destination whose next hop it has never resolved gets an entry without a MAC address.
+func (pl *Planner) readNextHops(known map[netip.Addr]string) *ownHops {
 	destinations := pl.destinations()
 	macs, err := pl.d.NextHops(slices.Concat(slices.Collect(maps.Values(destinations))...))
 	if err != nil {
 		pl.d.Log.Warn("cannot check whether fencing depends on a router that is a VM", "error", err)
-		return nil
 	}
-	var hops []peer.NextHop
+	own := &ownHops{at: time.Now(), macs: map[netip.Addr]string{}}
 	for to, addrs := range destinations {
-		hop := peer.NextHop{Destination: to}
+		hop, overEthernet := peer.NextHop{Destination: to}, false
 		for _, addr := range addrs {
-			hop.MACs = append(hop.MACs, macs[addr])
+			mac, listed := macs[addr]
+			if !listed && err == nil { // No VM can be on this route.
+				hop.MACs = append(hop.MACs, "")
+				continue
+			}
+			overEthernet = true
+			mac = cmp.Or(mac, known[addr])
+			if mac != "" {
+				own.macs[addr] = mac
+				hop.MACs = append(hop.MACs, mac)
+			}
 		}
-		if slices.ContainsFunc(hop.MACs, func(mac string) bool { return mac != "" }) {
-			hops = append(hops, hop)
+		if overEthernet {
+			own.hops = append(own.hops, hop)
 		}
 	}
-	return hops
+	return own
 }
 
 // destinations returns the addresses of the stores, the other voters and the other hosts' fence devices.
