@@ -23,7 +23,7 @@ stops by a user do not count as downtime.`,
 		Example: "  haven downtime --since 90d\n  haven downtime web-1 --since 2026-10-01",
 	}
 	to := a.addTargetFlags(cmd)
-	since := cmd.Flags().String("since", "30d", "the `period`: days or hours, such as 90d or 12h, or its first day in UTC")
+	since := cmd.Flags().String("since", "30d", "a `period` in days or hours, such as 90d or 12h, or its first day in UTC")
 	cmd.ValidArgsFunction = completeVMs(to)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := client.ParseSince(*since, a.Now()); err != nil {

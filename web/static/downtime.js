@@ -5,7 +5,7 @@ import { el, link, name, section, word } from "./dom.js";
 import { loading } from "./format.js";
 import { percent, svg } from "./svg.js";
 import { list } from "./table.js";
-import { plural, when } from "./words.js";
+import { age, plural, when } from "./words.js";
 
 /** @typedef {{from: string, until?: string, duration_ms?: number, duration_text: string, presumed?: boolean, incident?: string, text: string}} Outage */
 /** @typedef {{vm: string, name: string, total_ms?: number, total_text: string, down?: boolean, outages: Outage[]}} History newest outage first */
@@ -26,6 +26,9 @@ const isPresumed = (vm) => Boolean(vm.outages[0].presumed);
 /** @type {(outage: Outage) => unknown} */
 const cause = (outage) => (outage.incident ? el("a", { href: "#/incidents/" + outage.incident, class: "prose" }, outage.text) : outage.text);
 
+/** @type {(outage: Outage) => string} A master that is not upgraded yet sends no text. */
+const lengthOf = (outage) => outage.duration_text || age(outage.duration_ms || 0);
+
 /**
  * @param {Outage[]} outages
  * @param {number} from the time at the left edge
@@ -36,7 +39,7 @@ function strip(outages, from, length) {
   return svg("svg", { class: "strip", role: "img", "aria-label": plural(outages.length, "outage") }, outages.map((outage) => {
     const width = Math.min(1, Math.max((outage.duration_ms || 0) / length, THINNEST));
     return svg("rect", { x: percent(Math.min((startOf(outage) - from) / length, 1 - width)), width: percent(width), height: "100%" },
-      svg("title", {}, `${when(outage.from)}: down for ${outage.duration_text}`));
+      svg("title", {}, `${when(outage.from)}: down for ${lengthOf(outage)}`));
   }));
 }
 
@@ -48,12 +51,12 @@ export function outagesSection(vm) {
   /** @type {Downtime | undefined} */
   const known = value(downtimePath(vm));
   if (!known) return !failure(downtimePath(vm)) && section("Downtime", loading(downtimePath(vm)));
-  const { outages = [], total_text: total } = known.vms?.[0] || {};
+  const { outages = [], total_ms: ms = 0, total_text: total = age(ms) } = known.vms?.[0] || {};
   return section("Downtime",
     el("p", null, outages.length === 0 ? "No outage is recorded." : `${plural(outages.length, "outage")}, ${total} in total.`),
     outages.length > 0 && list("Outages of this VM, newest first", outages, (outage) => outage.from, [
       { head: "Started", cell: (outage) => name(when(outage.from)), sort: startOf },
-      { head: "Down for", cell: (outage) => [outage.duration_text, !outage.until && " so far"], sort: (outage) => outage.duration_ms || 0, number: true },
+      { head: "Down for", cell: (outage) => [lengthOf(outage), !outage.until && " so far"], sort: (outage) => outage.duration_ms || 0, number: true },
       { head: "Cause", cell: cause },
     ], { noun: "outage", pageSize: 10 }),
     el("p", { class: "hint" }, known.note));
@@ -75,7 +78,7 @@ function history(vms) {
     list("Downtime of each VM", vms, (vm) => vm.vm, [
       { head: "VM", cell: (vm) => [link("vms/" + vm.vm, vm.name), vm.down && [" ", word(isPresumed(vm) ? "presumed down" : "down", "bad")]], sort: (vm) => vm.name },
       { head: "Outages", cell: (vm) => vm.outages.length, sort: (vm) => vm.outages.length, number: true },
-      { head: "Total", cell: (vm) => name(vm.outages.length === 1 ? vm.outages[0].duration_text : vm.total_text), sort: (vm) => vm.total_ms || 0, number: true },
+      { head: "Total", cell: (vm) => name(vm.outages.length === 1 ? lengthOf(vm.outages[0]) : vm.total_text || age(vm.total_ms || 0)), sort: (vm) => vm.total_ms || 0, number: true },
       { head: "History", cell: (vm) => strip(vm.outages, first, Math.max(1, last - first)), sort: (vm) => startOf(vm.outages[vm.outages.length - 1]) },
       { head: "Latest", cell: (vm) => name(when(vm.outages[0].from)), sort: (vm) => startOf(vm.outages[0]) },
       { head: "Cause", cell: (vm) => cause(vm.outages[0]), sort: (vm) => vm.outages[0].text },

@@ -39,7 +39,9 @@ func CorrectStartTimes(s *ledger.State, e Evidence, now time.Time) (cmds []ledge
 	for _, vm := range vmsWith(recent, s.VMs, s.Recorded) {
 		var previousEnd time.Time
 		for _, o := range vm.Outages {
-			if recent(o) {
+			// An unprotected VM may stay off for weeks, and later failures say nothing about its outage.
+			leftOff := vm.Unprotected && o.Lasts() && now.Sub(o.Noticed) >= reviseFor
+			if recent(o) && !leftOff {
 				if c, changes := correction(s, e, vm.ID, o, previousEnd); changes {
 					cmds = append(cmds, c)
 				}

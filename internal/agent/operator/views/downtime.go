@@ -104,15 +104,21 @@ func sumUp(s *ledger.State, vm *ledger.VM, all []client.Outage, since, now time.
 		gap += " The beginning of an outage is unknown, so the VM may have been down for longer."
 	}
 	v.Incomplete = strings.TrimSpace(gap)
-	if n := len(v.Outages); n > 0 && v.Outages[n-1].From.Before(recordedSince) {
-		recordedSince = v.Outages[n-1].From
-	}
-	if period := min(now.Sub(since), now.Sub(recordedSince)); period > 0 && !vm.Unprotected {
-		const steps = 100_000 // three decimals of a percentage
-		up := max(0, 1-total.Seconds()/period.Seconds())
-		v.Availability = new(math.Floor(up*steps) / (steps / 100))
+	if now.After(recordedSince) && !vm.Unprotected {
+		v.Availability = new(availability(v.Outages, recordedSince, now))
 	}
 	return v
+}
+
+// availability returns the percentage of the time since from that none of the outages covers, rounded down.
+func availability(outages []client.Outage, from, now time.Time) float64 {
+	const steps = 100_000 // three decimals of a percentage
+	var down time.Duration
+	for _, o := range outages {
+		down += max(0, min(o.Duration.Duration(), cmp.Or(o.Until, now).Sub(from)))
+	}
+	up := max(0, 1-down.Seconds()/now.Sub(from).Seconds())
+	return math.Floor(up*steps) / (steps / 100)
 }
 
 // recordedPart returns from when a VM's record is complete, within the period since a time. If that may not be the whole
@@ -136,15 +142,18 @@ func recordedPart(s *ledger.State, vm *ledger.VM, since time.Time) (from time.Ti
 	return since, ""
 }
 
-// presumedOutageView is like outageView, for a VM whose host has the given verdict and is not confirmed off.
+// presumedOutageView is like outageView, for a VM that the ledger still has as running on a host with the given verdict.
 func presumedOutageView(s *ledger.State, o ledger.Outage, verdict haven.Verdict, now time.Time) client.Outage {
 	v := outageView(s, o, now)
-	v.Presumed = true
 	what := "%s does not respond"
 	if verdict == haven.VerdictShutdown {
 		v.Cause, what = "host-rebooted", "%s was shut down"
 	}
-	v.Text = fmt.Sprintf(what, o.Host) + quorumClause(o) + "; presumed down"
+	state := "; still down"
+	if h := s.Hosts[o.Host]; h == nil || !h.ConfirmedOff() {
+		v.Presumed, state = true, "; presumed down"
+	}
+	v.Text = fmt.Sprintf(what, o.Host) + quorumClause(o) + state
 	return v
 }
 

@@ -30,7 +30,7 @@ func TestDowntimeOfAPeriod(t *testing.T) {
 		"across its start":      {outages{down(150, 150, 75)}, 200, 1, 25, 75, ""},
 		"it lasts":              {outages{{LastRan: ago(50), From: ago(50)}}, 200, 1, 50, 50, ""},
 		"protected lately":      {outages{down(2, 2, 1)}, 4, 1, 1, 75, "complete only since 2026-03-01 08:00 UTC"},
-		"before an upgrade":     {outages{down(8, 8, 7)}, 4, 1, 1, 87.5, "complete only since"},
+		"before an upgrade":     {outages{down(8, 8, 7)}, 4, 1, 1, 100, "complete only since"},
 		"an unknown beginning":  {outages{{From: ago(50), Until: ago(25), To: "b"}}, 200, 1, 25, 75, "down for longer"},
 		"older ones were lost":  {slices.Repeat(outages{down(10, 10, 10)}, ledger.MaxOutages), 200, ledger.MaxOutages, 0, 100, "keeps 50 outages"},
 		"only older ones went":  {slices.Repeat(outages{down(110, 110, 110)}, ledger.MaxOutages), 200, 0, 0, 100, ""},
