@@ -36,6 +36,12 @@ func AsUser(uid, gid int, do func() error) (err error) {
 	go func() {
 		defer close(done)
 		runtime.LockOSThread() // The thread stays locked, so no other goroutine gets its permissions.
+		if unix.Gettid() == unix.Getpid() {
+			// A change of the main thread's user would cancel the signal that ends this process with its parent.
+			defer runtime.UnlockOSThread()
+			err = AsUser(uid, gid, do)
+			return
+		}
 		if err = errors.Join(unix.Setfsgid(gid), unix.Setfsuid(uid)); err == nil {
 			err = do()
 		}
