@@ -159,11 +159,21 @@ func (pl *placer) allowLackingHostsAsLastChoice(vm *ledger.VM, want *vmrestart.P
 			}
 			continue
 		}
+		if lacksFirmwarePlace(vm, pl.in.Hosts[id]) { // The host would refuse the start.
+			continue
+		}
 		if delete(want.Lacks, id); want.Failed == nil {
 			want.Failed = map[haven.HostID]int{}
 		}
 		want.Failed[id] += ledger.MaxAttempts + 1
 	}
+}
+
+func lacksFirmwarePlace(vm *ledger.VM, host HostView) bool {
+	return slices.ContainsFunc(vm.Facts.Needs.Host, func(n haven.Need) bool {
+		_, unmet := host.UnmetNeeds[n]
+		return unmet && n.Kind == haven.NeedFirmwarePlace
+	})
 }
 
 // withFirmware adds all hosts except the VM's last host to lacks, if only that host has the VM's firmware state.

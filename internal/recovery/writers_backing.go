@@ -58,7 +58,7 @@ func checkNotBelowOwnSnapshot(s *ledger.State, c ledger.Claim) error {
 		isDisk := func(file haven.WritableDisk) bool { return diskid.SameDisk(file, disk, false) }
 		if slices.ContainsFunc(vm.Facts.Needs.Backing, isDisk) {
 			return fmt.Errorf("its definition here may be outdated: on %s, its disk %s is the backing file of a snapshot, which this start would damage. "+
-				"Start it on %[1]s, or define it here from the output of 'haven vm show %[3]s --xml'", vm.Owner, disk.Name, vmArgument(vm.Name))
+				"Start it on %[1]s, or define it here from the output of 'haven vm show %[3]s --xml', which lacks console passwords", vm.Owner, disk.Name, vmArgument(vm.Name))
 		}
 	}
 	return nil

@@ -76,7 +76,7 @@ func restoreNotes(saved, present *ledger.State, configured []haven.HostID, witho
 	}
 	var unprotected, protected, maintained, removed, closed []string
 	for _, id := range withoutSecrets {
-		if present.RecordOf(id) == nil {
+		if replaced := saved.VMs[id] != nil && present.VMs[id] == nil; replaced || present.RecordOf(id) == nil {
 			closed = append(closed, saved.RecordOf(id).Name)
 		}
 	}

@@ -168,7 +168,7 @@ func checkBoot(b *reportBuilder, f *Facts) {
 	}
 	if f.Boot.LibvirtGuestsEnabled == haven.No && f.Boot.AutoShutdown == haven.No {
 		b.warn(f.Host, "libvirt-guests is not enabled, so nothing stops the VMs in order when the host shuts down",
-			"They are killed, and Haven does not see them end. It takes a long reboot, as for a firmware update, for a hang, and may cut the power.",
+			"They are killed, and Haven does not see them end. It then mistakes a long reboot, such as a firmware update, for a hang, and may cut the power.",
 			"Run 'systemctl enable --now libvirt-guests'.")
 	}
 	if f.Boot.LibvirtGuestsEnabled == haven.Yes && f.Boot.OnShutdown == "suspend" {

@@ -146,6 +146,9 @@ func StayDownReason(reason string) string {
 	if reason == "" || reason == haven.HoldFenceBlocked {
 		return "nothing could confirm that the host is off"
 	}
+	if reason == haven.HoldActionNone {
+		return "fencing.action forbids a power-off"
+	}
 	return plain.HoldTitle(reason)
 }
 

@@ -116,7 +116,7 @@ func (s *search) overlaysOf(fo *folder, disk imagechain.Chain, older time.Durati
 		format := "qcow2"
 		switch {
 		case slices.Contains(r.Below, disk.ID):
-		case r.Denied && stem(name) == stem(disk.Path): // as with root_squash
+		case r.Denied && stem(name) == stem(disk.Path): // Not even its owner may read the header.
 			format = ""
 		default:
 			continue

@@ -56,8 +56,8 @@ type Finding struct {
 	// Opened is set if the storage was asked for its header. Header is nil unless that is known.
 	Opened bool
 	Header *Header
-	// Followed is set if Below and Denied are valid. Below lists its backing files, and Denied is set if root may not
-	// read all of them.
+	// Followed is set if Below and Denied are valid. Below lists its backing files, and Denied is set if neither root nor
+	// their owners may read all of them.
 	Followed bool
 	Below    []ID
 	Denied   bool
