@@ -45,8 +45,8 @@ func pluginResultOf(st client.Status) *pluginResult {
 	return r
 }
 
-// print writes the result as one line, and returns its exit code.
-func (r pluginResult) print(w io.Writer) int {
+// write writes the result as one line, and returns its exit code.
+func (r pluginResult) write(w io.Writer) int {
 	state := [...]string{pluginOK: "OK", pluginWarning: "WARNING", pluginCritical: "CRITICAL", pluginUnknown: "UNKNOWN"}[r.code]
 	line := "HAVEN " + state + ": " + strings.ReplaceAll(oneLine(r.text), "|", "/") // A bar would begin the performance data.
 	if r.perfData != "" {
@@ -71,9 +71,9 @@ func hasNagiosFlag(args []string) bool {
 func finishAsPlugin(w io.Writer, result *pluginResult, err error) int {
 	switch {
 	case err != nil:
-		return pluginResult{code: pluginUnknown, text: errorText(err)}.print(w)
+		return pluginResult{code: pluginUnknown, text: errorText(err)}.write(w)
 	case result == nil: // The help has been printed.
 		return pluginUnknown
 	}
-	return result.print(w)
+	return result.write(w)
 }

@@ -51,7 +51,7 @@ func TestPluginPrintsOneLine(t *testing.T) {
 		"HAVEN UNKNOWN: h1 has no quorum.": {client.Status{Sentence: "h1 has no quorum.", Stale: true, Hosts: 3, VMs: 5}, 3},
 	} {
 		var out strings.Builder
-		if code := pluginResultOf(tt.st).print(&out); code != tt.code || out.String() != want+"\n" {
+		if code := pluginResultOf(tt.st).write(&out); code != tt.code || out.String() != want+"\n" {
 			t.Errorf("exit %d, %q; want %d, %q", code, &out, tt.code, want)
 		}
 	}

@@ -27,7 +27,7 @@ func ledgerWithPasswords(t *testing.T) (snapshot []byte) {
 	}
 	db := vm("db", "db s3cret")
 	db.Facts.Source = haven.DefinitionSource{SHA: "1234abcd1234abcd", StoredSHA: db.Definition.SHA}
-	db.Order = &ledger.OrderRecord{Order: haven.Order{DefinitionSHA: strings.Repeat("e", 64)}}
+	db.Order = &ledger.OrderRecord{DefinitionSHA: strings.Repeat("e", 64)}
 	s := ledger.New("c")
 	s.Level = ledger.Newest
 	s.Hosts["a"] = &ledger.Host{ID: "a"}

@@ -14,7 +14,7 @@ func TestOnlySharedTPMStateThatLibvirtDeletesIsReported(t *testing.T) {
 		return fileid.ParseMounts("1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:50 / /nfs rw - nfs4 nas:/ rw\n"), nil
 	}}})
 	vm := func(name, tpm string) libvirt.ActiveVM {
-		return libvirt.ActiveVM{VMFiles: libvirt.VMFiles{VM: haven.VMID(name), Name: name, TPM: tpm}}
+		return libvirt.ActiveVM{VM: haven.VMID(name), Name: name, TPM: tpm}
 	}
 	protected := func(id haven.VMID) bool { return id != "unprotected" }
 	w.findDeletableTPMs([]libvirt.ActiveVM{vm("local", "/swtpm/1"), vm("shared", "/nfs/2"), vm("persistent", ""), vm("unprotected", "/nfs/3")})
