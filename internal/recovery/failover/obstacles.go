@@ -36,7 +36,7 @@ func describe(o recovery.Obstacle) finding {
 		x = routerFinding(o.Host, o.Hold.Detail)
 	case recovery.FaultRouterUnknown:
 		x = blocking(client.CauseRouterVM, o.Host, "no other host knows its next hop to fence device "+o.Device.Name+" yet, which may be a VM on this host",
-			"If this lasts, check the device's address, and run: haven fence test {host}")
+			"If this lasts, check that the device's program really contacts the address in its settings")
 	case recovery.FaultServer:
 		x = serverFinding(o.Host, o.Hold.Detail)
 	case recovery.FaultLibvirt:
