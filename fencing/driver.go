@@ -12,7 +12,7 @@
 //   - Trust decides whether what a device says about a host may be a proof.
 //   - Climb escalates through a host's fencing levels.
 //   - Limit bounds the number of power-offs in a time window.
-//   - Gate keeps it to one session per device, fences before readings.
+//   - Gate keeps it to one session per device, fences before readings, sensors last.
 //   - Tester reads every device periodically, so that a wrong password raises
 //     an alarm before an outage.
 //

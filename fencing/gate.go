@@ -18,7 +18,7 @@ var errPreempted = fmt.Errorf("%w: %w: the power reading was interrupted for fen
 
 // Gate allows one session at a time to each device: small BMCs have at most four sessions, and some hang
 // under load. Fencing goes before queued readings and cancels one in progress, so it waits only for the
-// driver to end a session.
+// driver to end a session. Sensors come last: see ReadParts.
 type Gate struct {
 	mu    sync.Mutex
 	lanes map[string]*lane
@@ -26,6 +26,7 @@ type Gate struct {
 
 type lane struct {
 	preempt context.CancelCauseFunc // of the reading that holds it, or nil
+	sensors bool                    // that reading is one of sensors, which any other call cancels
 	fences  []chan struct{}
 	reads   []chan struct{}
 }
@@ -40,6 +41,33 @@ func (g *Gate) Fence(key string, d Driver) Driver { return &gated{g: g, key: key
 // Read wraps a device's driver for reading only: Set always fails with ErrUnsupported. Readings fail with
 // ErrBusy if the queue is full.
 func (g *Gate) Read(key string, d Driver) Driver { return &gated{g: g, key: key, d: d} }
+
+// ReadParts runs one step of a reading of sensors, if no other call uses the device or waits for it. Any call
+// that arrives meanwhile cancels the step. In both cases the error is ErrOursIsAtIt.
+func (g *Gate) ReadParts(ctx context.Context, key string, d Driver) ([]haven.Part, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if !g.enterIfFree(key, cancel) {
+		return nil, ErrOursIsAtIt
+	}
+	defer g.leave(key)
+	parts, err := ReadParts(ctx, d)
+	if err != nil && errors.Is(context.Cause(ctx), errPreempted) {
+		return nil, ErrOursIsAtIt
+	}
+	return parts, err
+}
+
+// enterIfFree takes a free lane for a reading of sensors.
+func (g *Gate) enterIfFree(key string, cancel context.CancelCauseFunc) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.lanes[key] != nil {
+		return false
+	}
+	g.lanes[key] = &lane{preempt: cancel, sensors: true}
+	return true
+}
 
 type gated struct {
 	g     *Gate
@@ -128,6 +156,9 @@ func (g *Gate) enter(key string, fence bool, cancel context.CancelCauseFunc) (ch
 		close(turn)
 		return turn, nil
 	}
+	if l.sensors {
+		l.preempt(errPreempted)
+	}
 	if !fence {
 		if len(l.reads) >= readersMax {
 			return nil, fmt.Errorf("%w: %w: %d readings are queued", ErrBusy, ErrOursIsAtIt, len(l.reads))
@@ -177,7 +208,7 @@ func (g *Gate) leave(key string) {
 
 // next hands the lane on; the mutex is held. Closing a channel does not wait.
 func (g *Gate) next(key string, l *lane) {
-	l.preempt = nil
+	l.preempt, l.sensors = nil, false
 	switch {
 	case len(l.fences) > 0:
 		close(l.fences[0])

@@ -138,6 +138,8 @@ type Deps struct {
 	EndLease fence.HelperLeaseEnd `dep:"optional"`
 	// Ceph asks whether the Ceph daemons on this host may stop.
 	Ceph *cephhost.Watcher `dep:"optional"`
+	// KernelParts reads the state of the parts that the kernel reports. It may hang, and is never called twice at once.
+	KernelParts func() []haven.Part `dep:"optional"`
 	// Services runs the programs of a roll, and shuts this host down.
 	Services rolling.ServiceManager `dep:"optional"`
 	// Boottime is a monotonic clock that also counts while the machine is suspended.

@@ -180,6 +180,9 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 	part("storage tests", infallible(a.hyp.Storage.Run))
 	part("mount points", infallible(func(ctx context.Context) { a.report.WatchMounts(ctx, a.hyp.Unmounted, a.hyp.Storage) }))
 	part("disk health checks", infallible(a.hyp.DiskHealth.Run))
+	if a.d.KernelParts != nil {
+		part("kernel's parts", a.runWhileEnabled(watchesHardware, func(ctx context.Context) { a.report.WatchKernelParts(ctx, a.d.KernelParts) }))
+	}
 	if a.imageOwners != nil {
 		part("image owners", infallible(a.imageOwners.RunOwners))
 		part("export tests", infallible(a.imageOwners.RunExports))
@@ -191,6 +194,9 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 	part("load measurement", infallible(func(ctx context.Context) { a.vmWatcher.MeasureUsage(ctx, a.hyp.Usage, a.log) }))
 	part("last-alive stamp", infallible(a.report.KeepStamp(a.d.LastAlive)))
 }
+
+// watchesHardware reports whether the parts of hosts are read.
+func watchesHardware(*config.Config) bool { return true }
 
 // runWhileEnabled adapts a loop that runs only while the settings ask for it.
 func (a *Agent) runWhileEnabled(wanted func(*config.Config) bool, run func(context.Context)) func(context.Context) error {

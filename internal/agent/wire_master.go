@@ -33,6 +33,9 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 		func(ctx context.Context, m *master.Term) { a.fence.RunLockRelease(ctx, m.Leadership) },
 		func(ctx context.Context, m *master.Term) { a.fence.RunLeases(ctx, m.Leadership) },
 		func(ctx context.Context, _ *master.Term) { a.fence.RunHelperTests(ctx) },
+		func(ctx context.Context, _ *master.Term) {
+			_ = a.runWhileEnabled(watchesHardware, a.power.RunSensors)(ctx)
+		},
 		func(ctx context.Context, m *master.Term) { a.platform.RunTakeovers(ctx, m.Leadership) },
 		func(ctx context.Context, _ *master.Term) { a.membership.RunRemovals(ctx) },
 		func(ctx context.Context, _ *master.Term) { a.keyring.RunReseal(ctx) },

@@ -73,6 +73,11 @@ func (d rereadingDriver) Examine(ctx context.Context) error {
 	return power.ExamineDriver(ctx, d.Driver)
 }
 
+// ReadParts reads the sensors. It leaves a refused password to the device's test.
+func (d rereadingDriver) ReadParts(ctx context.Context) ([]haven.Part, error) {
+	return fencing.ReadParts(ctx, d.Driver)
+}
+
 // rereadingCommand wraps the driver of a command, which cannot report a wrong password. After any failure
 // it reads the password file again.
 type rereadingCommand struct {

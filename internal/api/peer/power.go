@@ -6,13 +6,14 @@ import (
 )
 
 // PowerRequest asks an agent to reach a host's fence device for the caller, who
-// cannot. It asks for the power state unless Identity or Action is set.
+// cannot. It asks for the power state unless Identity, Parts or Action is set.
 type PowerRequest struct {
 	Host   haven.HostID `json:"host"`
 	Device string       `json:"device"` // its key
 	// Target is a digest of what the device acts on. An agent whose settings differ refuses.
 	Target   string            `json:"target,omitempty"`
 	Identity bool              `json:"identity,omitempty"`
+	Parts    bool              `json:"parts,omitempty"`   // one step of a reading of the sensors
 	Action   haven.FenceAction `json:"action,omitempty"`  // off, on or blink
 	Light    *int              `json:"light_s,omitempty"` // how long to blink, in seconds; 0 turns the light off
 	// GUID is that of the device for which the action is meant, or empty for any.
@@ -32,6 +33,9 @@ type PowerAnswer struct {
 	Failed  string `json:"failed,omitempty"` // auth, privilege, unreachable, busy, unsupported, rejected, not-permitted or other
 	Detail  string `json:"detail,omitempty"`
 	NewPin  string `json:"new_pin,omitempty"` // the fingerprint of the BMC's key, if it is not the pinned one
+	// Parts is a complete reading of the sensors. Unfinished means that it needs another step.
+	Parts      []haven.Part `json:"parts,omitempty"`
+	Unfinished bool         `json:"unfinished,omitempty"`
 }
 
 // PermitRequest asks whether a power command may still be sent.

@@ -125,6 +125,8 @@ type Report struct {
 	// UnlistedAddresses has, by storage fence device, an address from which the host reaches that storage and
 	// which its settings lack.
 	UnlistedAddresses map[string]netip.Addr `json:"unlisted_addresses,omitempty"`
+	// KernelParts is nil while the host has no recent reading.
+	KernelParts *KernelParts `json:"kernel_parts,omitempty"`
 	// DataDisk is set while the host's data disk is nearly full or full.
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest checksum of the agent's own copy of the ledger.

@@ -101,6 +101,7 @@ type Reporter struct {
 	poweringOff  atomic.Bool                     // see NotePowerOff
 	mountFaults  atomic.Pointer[MountFaults]
 	setup        atomic.Pointer[peer.Setup]
+	kernelParts  kernelParts
 	stampNow     chan struct{}
 	wakeups      chan struct{}
 	inFlight     atomic.Pointer[inFlightReport] // the report in flight, if any

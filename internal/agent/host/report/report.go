@@ -234,6 +234,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.Setup, rep.Ceph = rp.Setup(), rp.d.Ceph.Latest()
 	rep.UnlistedAddresses = rp.d.UnlistedAddresses()
 	rep.PreviousBoot = rp.previousBoot()
+	rep.KernelParts = rp.kernelParts.report()
 	rep.DataDisk = rp.d.DataDisk.Problem()
 	switch {
 	case rp.d.Hypervisor == nil:

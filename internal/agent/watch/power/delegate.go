@@ -30,6 +30,8 @@ func (pw *Devices) ServePower(ctx context.Context, from haven.HostID, q peer.Pow
 	switch {
 	case q.Action != "":
 		err = pw.sendForMaster(ctx, from, dev, q)
+	case q.Parts:
+		answer, err = pw.serveSensorStep(ctx, q.Host, dev)
 	case q.Identity:
 		var id fencing.GUID
 		id, err = pw.Readings.Gate.Read(pw.delegateLane(dev), dev.Driver).Identity(ctx)

@@ -67,6 +67,7 @@ type Devices struct {
 	tests        deviceTests
 	testQueue    testQueue
 	storageTrust storageTrust
+	sensors      sensorReadings
 	// barredSenders maps the key of a storage fence device to a time. Until then the device's host may itself be
 	// cut off from storage, and must not send a command that cuts off another host; see maySend.
 	barredSenders sync.Map

@@ -244,6 +244,13 @@ func (p *Readings) ReportsOff(host haven.HostID) bool {
 // errBusyHost is returned while another power operation on the host is in progress.
 var errBusyHost = errors.New("another power operation on this host is in progress")
 
+// isBusy reports whether a power operation on the host is in progress.
+func (p *Readings) isBusy(host haven.HostID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.busy[host]
+}
+
 // Acquire reserves a host for one power operation, or fails if another is in progress. Call leave to
 // release it.
 func (p *Readings) Acquire(host haven.HostID) (leave func(), err error) {

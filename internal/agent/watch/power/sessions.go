@@ -38,11 +38,13 @@ type heldDevice struct {
 // than the cluster has voters.
 func (pw *Devices) RunSessions(ctx context.Context) {
 	wanted := func(host haven.HostID) bool { return pw.d.Consensus.IsMaster() && !pw.d.Suspects(host) }
-	watch := func() (map[haven.HostID]uint64, <-chan struct{}) {
-		changed := pw.Changed()
-		return pw.Revisions(), changed
-	}
-	config.Follow(ctx, watch, func(ctx context.Context, _ map[haven.HostID]uint64) { pw.holdSessions(ctx, wanted) })
+	config.Follow(ctx, pw.watchRevisions, func(ctx context.Context, _ map[haven.HostID]uint64) { pw.holdSessions(ctx, wanted) })
+}
+
+// watchRevisions lets config.Follow restart a loop when the devices change.
+func (pw *Devices) watchRevisions() (map[haven.HostID]uint64, <-chan struct{}) {
+	changed := pw.Changed()
+	return pw.Revisions(), changed
 }
 
 // holdSessions sends keep-alives to the devices of the hosts that are wanted, until ctx ends. A suspect needs
