@@ -9,10 +9,12 @@ import (
 
 // BadRequest returns an error that is answered with status 400.
 func BadRequest(err error) error {
-	return &client.Error{Title: "bad request", Status: http.StatusBadRequest, Detail: err.Error()}
+	return &client.Error{Title: "bad request", Status: http.StatusBadRequest, Detail: err.Error(), Causes: client.CausesOf(err)}
 }
 
 // Refused returns an error that is answered with status 409: the request is valid, but cannot be carried out now.
+// The answer has the causes of an error that the format wraps with %w.
 func Refused(format string, args ...any) error {
-	return &client.Error{Title: "refused", Status: http.StatusConflict, Detail: fmt.Sprintf(format, args...)}
+	err := fmt.Errorf(format, args...)
+	return &client.Error{Title: "refused", Status: http.StatusConflict, Detail: err.Error(), Causes: client.CausesOf(err)}
 }

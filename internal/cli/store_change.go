@@ -206,7 +206,7 @@ func withoutStore(s config.Settings, index int, force bool) (config.Settings, er
 	}
 	// The master checks this too.
 	if err := s.CheckStoresKept(next); err != nil {
-		return nil, exitError{ExitRefused, err}
+		return nil, exitError{ExitRefused, fmt.Errorf("%w, or use --force", err)}
 	}
 	return next, nil
 }

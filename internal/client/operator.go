@@ -88,6 +88,16 @@ type Migration struct {
 	DetailText string `json:"detail_text,omitempty"`
 }
 
+// PendingMove is an operator's request for a migration that has not begun.
+type PendingMove struct {
+	To     haven.HostID `json:"to,omitempty"` // empty for any suitable host
+	By     string       `json:"by"`
+	Reason string       `json:"reason,omitempty"`
+	At     time.Time    `json:"at"`
+	// Why is what keeps it from beginning. It is empty while it only waits for its turn.
+	Why string `json:"why,omitempty"`
+}
+
 // MigrationTargets says whether a running VM could migrate to some hosts, if its policy and their load allow it.
 type MigrationTargets struct {
 	Hosts    []haven.HostID `json:"hosts"`

@@ -36,7 +36,7 @@ type RebalanceMove struct {
 	MemoryMiB uint64       `json:"memory_mib"`
 	From      haven.HostID `json:"from"`
 	To        haven.HostID `json:"to"`
-	// Goal is failover, rule or load. Why says the same for people.
+	// Goal is failover, rule, load or spread. Why says the same for people.
 	Goal string `json:"goal"`
 	Why  string `json:"why"`
 }

@@ -64,6 +64,8 @@ type Roll struct {
 	Hosts  []RollHost `json:"hosts,omitempty"`
 	// Problems would keep a planned roll from starting.
 	Problems []string `json:"problems,omitempty"`
+	// Causes has the same entries as Problems, without the flags of the command line.
+	Causes []ErrorCause `json:"causes,omitempty"`
 	// Confirm is set if the ledger level can rise, and waits for an admin's confirmation.
 	Confirm bool `json:"confirm,omitempty"`
 }

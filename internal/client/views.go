@@ -15,6 +15,8 @@ type Problem struct {
 	Master haven.HostID `json:"master,omitempty"` // the current master, for a "not the master" error
 	// BMCKey is set if an invitation needs the operator to accept the key of the host's BMC.
 	BMCKey *BMCKey `json:"bmc_key,omitempty"`
+	// Causes say the same as Detail, if that names a flag of the command line or begins with the path of a setting.
+	Causes []ErrorCause `json:"causes,omitempty"`
 }
 
 // ProblemBusy is the Type of a refusal that changed nothing, and that may end once the host has
@@ -183,6 +185,8 @@ type VM struct {
 	StopRequested bool `json:"stop_requested,omitempty"`
 	// Stale is set if no master answered, so that this is only what the agent last knew.
 	Stale bool `json:"stale,omitempty"`
+	// PendingMove is an operator's request to migrate the VM, until the migration begins.
+	PendingMove *PendingMove `json:"pending_move,omitempty"`
 	// ToMove is set while an operator's request to migrate the VM is pending.
 	ToMove bool   `json:"to_move,omitempty"`
 	Why    string `json:"why,omitempty"` // why it is not protected, or why it waits
@@ -409,6 +413,8 @@ type Act struct {
 	// To is the target of a migration, or empty for any suitable host. Cancel withdraws the request.
 	To     haven.HostID `json:"to,omitempty"`
 	Cancel bool         `json:"cancel,omitempty"`
+	// StartOn is the host on which a VM is to start, or empty for Haven's choice.
+	StartOn haven.HostID `json:"start_on,omitempty"`
 	// WhenPossible accepts a migration or maintenance although a VM cannot migrate now. The VM migrates once it can.
 	WhenPossible bool `json:"when_possible,omitempty"`
 	// Again repeats a shutdown request to the guest. It neither renews nor prolongs the earlier request.

@@ -40,6 +40,14 @@ func (k *checker) reject(message, advice string, keys ...string) {
 	}
 }
 
+// rejectInFavourOf is reject for an error whose advice is to set the key instead.
+func (k *checker) rejectInFavourOf(instead, message, advice string, keys ...string) {
+	if !k.anyFailed(keys) {
+		k.reject(message, advice, keys...)
+		k.problems[len(k.problems)-1].Instead = instead
+	}
+}
+
 func (k *checker) warn(message, advice string, keys ...string) {
 	if !k.anyFailed(keys) {
 		k.warnings = append(k.warnings, k.src.problem(k.src.positionOf(keys...), keys[0], message, advice))

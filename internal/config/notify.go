@@ -266,6 +266,7 @@ func publicURL(key string, dst *string, doc string) field {
 				d.reject(n, path, "is not a URL", "begin it with https:// or http:// and a name or address")
 			case u.User != nil || u.RawQuery != "" || u.ForceQuery:
 				d.reject(n, path, "may hold a secret", "put the URL into a file that only root can read, and name the file in url_file")
+				d.problems[len(d.problems)-1].Instead = path + "_file"
 			default:
 				*dst = text
 			}
@@ -387,14 +388,14 @@ func (k *checker) notify() {
 	for i, w := range k.c.Notify.Webhook {
 		key := fmt.Sprintf("notify.webhook.%d", i)
 		named(key, w.Name)
-		switch {
-		case w.IsChat() && w.URLFile == "" && !k.isSet(key+".url_file"):
-			k.reject("needs url_file and no url, because a chat's URL is a secret",
-				fmt.Sprintf("name a file in url_file, or add --secret notify.webhook.%s.url_file to 'haven config set'", w.Name), key+".format")
-		case w.URL == "" && w.URLFile == "" && !k.isSet(key+".url") && !k.isSet(key+".url_file"):
-			k.reject("is missing", "add it, or url_file", key+".url", key)
+		switch secret := key + ".url_file"; {
+		case w.IsChat() && w.URLFile == "" && !k.isSet(secret):
+			k.rejectInFavourOf(secret, "is that of a chat, whose URL must be given as a secret",
+				fmt.Sprintf("leave url out, and name a file in url_file, or add --secret notify.webhook.%s.url_file to 'haven config set'", w.Name), key+".format")
+		case w.URL == "" && w.URLFile == "" && !k.isSet(key+".url") && !k.isSet(secret):
+			k.rejectInFavourOf(secret, "is missing", "add it, or url_file", key+".url", key)
 		case w.URL != "" && w.URLFile != "":
-			k.reject("cannot be set together with url_file", "keep one of the two", key+".url")
+			k.rejectInFavourOf(secret, "cannot be set together with a secret URL", "keep either url or url_file", key+".url")
 		case strings.HasPrefix(w.URL, "http:"):
 			k.warn("events are sent unencrypted", "use https if the server supports it", key+".url")
 		}

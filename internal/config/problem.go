@@ -22,6 +22,8 @@ type Problem struct {
 	Message string // what is wrong
 	Advice  string // what to do about it
 	Excerpt string // the source line, with possible secrets redacted
+	// Instead is the key that Advice tells to set in place of Key, if there is one.
+	Instead string `json:",omitempty"`
 }
 
 // String renders the problem on up to four lines, without a line break at the end.

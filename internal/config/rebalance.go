@@ -12,5 +12,5 @@ const (
 
 func (m *Migration) rebalanceKey() field {
 	return enum("rebalance", &m.Rebalance, []RebalanceMode{RebalanceOff, RebalanceSuggest, RebalanceAuto}, nil,
-		"What to do if live migrations would make a host failure survivable, repair a placement rule or relieve a host. suggest shows that in the status, and auto makes them. The command haven rebalance works in every mode.")
+		"What to do if live migrations would make a host failure survivable, repair a placement rule, relieve a host or spread the VMs more evenly. suggest shows that in the status, and auto makes them. The command haven rebalance works in every mode.")
 }

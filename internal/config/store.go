@@ -99,7 +99,7 @@ func (s Settings) WithoutStore(index int) (Settings, error) {
 
 // CheckStoresKept returns an error if next lacks a store that failovers need.
 func (s Settings) CheckStoresKept(next Settings) error {
-	const advice = "add another with 'haven store add' first, or use --force"
+	const advice = "add another with 'haven store add' first"
 	had, left := s.Stores(), next.Stores()
 	voter := slices.IndexFunc(had, Store.CanVote)
 	switch {

@@ -85,6 +85,8 @@ type StartVM struct {
 	Epoch haven.Epoch `json:"epoch"`
 	By    string      `json:"by"`
 	At    time.Time   `json:"at"`
+	// Host sets [Freed.StartOn].
+	Host haven.HostID `json:"host,omitempty" level:"8"`
 }
 
 func (GiveUpVM) kind() string { return "give-up-vm" }
@@ -184,8 +186,12 @@ func (c StartVM) apply(s *State, _ Position) error {
 	case overridesOff && s.WaitsForStartRequest(vm): // It keeps the cause of its end, on which the checks of its start depend.
 		vm.StartRequested = true
 		vm.Hold = haven.Hold{}
+		vm.requestHost(c.Host)
 		return nil
-	case vm.Phase == PhaseFreed && vm.Freed.By == FreedByOperator, vm.StartRequested:
+	case vm.Phase == PhaseFreed && (vm.Freed.By == FreedByOperator || vm.StartRequested):
+		vm.requestHost(cmp.Or(c.Host, vm.Freed.StartOn))
+		return nil
+	case vm.StartRequested:
 		return nil
 	case vm.Phase != PhaseOwned || vm.Desired == DesiredRunning:
 		return rejectReworded(oldNotStopped, "%s is already running, or about to be started", vm.Name)
@@ -198,7 +204,7 @@ func (c StartVM) apply(s *State, _ Position) error {
 	s.track(vm)
 	vm.StartRequested = overridesOff && s.PolicyOf(vm).Priority == haven.PriorityOff
 	vm.Desired = DesiredRunning
-	vm.free(Freed{By: FreedByOperator, Host: vm.Owner, Boot: vm.OwnerBoot, At: c.At, Detail: c.By})
+	vm.free(Freed{By: FreedByOperator, Host: vm.Owner, Boot: vm.OwnerBoot, At: c.At, Detail: c.By, StartOn: c.Host})
 	vm.resetAttempts()
 	return nil
 }

@@ -38,4 +38,14 @@ type Freed struct {
 	Boot   haven.BootID `json:"boot"`
 	At     time.Time    `json:"at"`
 	Detail string       `json:"detail,omitempty"`
+	// StartOn is the host on which an operator wants the VM started. It ends with the first attempt, so that a host
+	// that cannot start the VM does not keep it down.
+	StartOn haven.HostID `json:"start_on,omitempty" level:"8"`
+}
+
+// requestHost records on which host a freed VM is to start. An empty host leaves the choice to Haven.
+func (vm *VM) requestHost(host haven.HostID) {
+	freed := *vm.Freed
+	freed.StartOn = host
+	vm.Freed = &freed
 }

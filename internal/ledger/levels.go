@@ -218,6 +218,9 @@ const (
 	// sentOnLevel is the level from which only an operator retries a VM whose host died during one of Haven's migrations.
 	sentOnLevel = 8
 
+	// StartOnLevel is the level from which an operator can name the host on which a VM starts.
+	StartOnLevel = 8
+
 	// WaitForGuestsLevel is the level from which a cluster shutdown can wait for its guests without a timeout.
 	WaitForGuestsLevel = 8
 )

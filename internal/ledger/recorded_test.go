@@ -50,7 +50,9 @@ func moveToB() RelocateVM {
 func recordedHistory() (all []happened) {
 	stopped := recordOn("b")
 	stopped.Stopped = true
-	cmds := with(with(withRecorded(), lossOfA()...), startByOperator(), orderToB(), report(vm1, 2, "b", "b1", haven.OrderStarted))
+	start := startByOperator()
+	start.Host = "b"
+	cmds := with(with(withRecorded(), lossOfA()...), start, orderToB(), report(vm1, 2, "b", "b1", haven.OrderStarted))
 	cmds = with(cmds, UnprotectVM{VM: vm1, Epoch: 2, Host: "b", Boot: "b1"}, ClearStale{VM: vm1, Host: "a", Epoch: 2}, stopped)
 	cmds = with(cmds, protect(vm2, "c", "c1"), UnprotectVM{VM: vm2, Epoch: 3, Host: "c", Boot: "c1", Record: true})
 	for i, c := range with(cmds, DropRecordedVM{VM: vm1, Host: "b", DefinitionSHA: def("x").SHA}) {
@@ -227,6 +229,25 @@ func TestRestoreKeepsRecordedVMs(t *testing.T) {
 		}
 		if owner != tt.owner || s.RecordOf(vm1).Epoch < FirstEpoch(2) {
 			t.Errorf("%s: %+v", name, s.RecordOf(vm1))
+		}
+	}
+}
+
+func TestRequestedHostLastsUntilTheFirstAttempt(t *testing.T) {
+	onB := startByOperator()
+	onB.Host = "b"
+	asked := slices.Clip(with(with(withRecorded(), lossOfA()...), onB))
+	for name, tt := range map[string]struct {
+		then []Command
+		want haven.HostID
+	}{
+		"the request":              {nil, "b"},
+		"a request without a host": {[]Command{startByOperator()}, "b"},
+		"a failed start":           {[]Command{orderToB(), report(vm1, 2, "b", "b1", haven.OrderFailed)}, ""},
+		"a cancelled request":      {[]Command{StopVM{VM: vm1, Epoch: 1, By: "op", At: stamp}, startByOperator()}, ""},
+	} {
+		if got := build(t, with(asked, tt.then...)...).VMs[vm1].Freed.StartOn; got != tt.want {
+			t.Errorf("after %s, it starts on %q, want %q", name, got, tt.want)
 		}
 	}
 }

@@ -58,6 +58,7 @@ func (c StopVM) apply(s *State, _ Position) error {
 	case s.StartCancellable(vm):
 	case vm.Phase == PhaseFreed && vm.StartRequested:
 		vm.StartRequested = false // Its priority keeps it off again.
+		vm.requestHost("")
 		vm.Hold = haven.Hold{}
 		return nil
 	case s.Level >= RecordedLevel && s.WaitsForStartRequest(vm):

@@ -163,7 +163,7 @@ func (st *Store) guard(ctx context.Context, p *Proposal) error {
 		return api.Refused("%s", problemsOnOneLine(err))
 	}
 	if err := p.Old.Settings().CheckStoresKept(p.New.Settings()); err != nil && !p.Force {
-		return api.Refused("%s", err)
+		return api.Refused("%w", client.ErrorCause{Text: err.Error(), Fields: []string{"force"}}.Err(", or use --force"))
 	}
 	if keys := config.NeedsRestart(p.Old, p.New); len(keys) > 0 {
 		p.Warnings = append(p.Warnings, "each host applies these only when its agent restarts: "+plain.JoinAtMost(keys, maxNamed))
