@@ -36,6 +36,7 @@ const (
 	FaultDevice                // a fence device failed its test, has had none, or is not trusted
 	FaultLibvirt               // another host's libvirt does not list its VMs
 	FaultAgentStopped          // the host's agent was stopped, which explains any silence
+	FaultShuttingDown          // the host has announced a shutdown, but still reports
 	FaultDisksActive           // its VMs were seen to write while it did not report, and could not be seen to stop
 	FaultDisksChanged          // a VM's disks changed while its host did not report, and may not be found
 	FaultBlockCopy             // a VM has a block copy running, and waits unless its locks show which image is current

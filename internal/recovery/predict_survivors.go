@@ -212,7 +212,11 @@ func (f *failure) detect() {
 		switch f.m.in.Hosts[id].Leave {
 		case haven.LeaveNone:
 		case haven.LeaveShutdown:
-			f.unobserved = append(f.unobserved, obstacle(id, haven.HoldHostShutDown, ""))
+			o := obstacle(id, haven.HoldHostShutDown, "")
+			if f.m.in.Hosts[id].Connected { // Its last heartbeat and its last report decide whether its end counts as a failure.
+				o.Fault, o.Pending = FaultShuttingDown, true
+			}
+			f.unobserved = append(f.unobserved, o)
 		default:
 			f.unconfirmed = append(f.unconfirmed, Obstacle{Host: id, Hold: haven.Hold{Reason: haven.HoldNeedsOperator}, Fault: FaultAgentStopped})
 		}

@@ -44,6 +44,9 @@ func describe(o recovery.Obstacle) finding {
 	case recovery.FaultAgentStopped:
 		x = blocking(client.CauseHostSilent, o.Host, "its agent is stopped, so it would not be fenced if it hung", "On {host}: systemctl start havend")
 		x.agentStopped = true
+	case recovery.FaultShuttingDown:
+		return blocking(client.CauseHostSilent, o.Host, "it announced a shutdown, so its VMs may wait for its return if it fails now",
+			"Wait for the shutdown to end. For details: haven explain {host}").asOpenOutcome()
 	case recovery.FaultDisksActive:
 		x = blocking(client.CauseHostSilent, o.Host, "its agent does not report, so its VMs' disks must be seen to be idle, which is not possible: "+o.Hold.Detail,
 			"Check the network of {host}, and there: systemctl status havend")

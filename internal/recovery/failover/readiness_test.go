@@ -54,7 +54,7 @@ func TestEachBlockingCauseMakesTheClusterNotReady(t *testing.T) {
 		{onB(func(h *failover.Host) { h.Impostor = "it is a clone" }), client.CauseImpostor, "uuu", "b: another machine uses this name"},
 		{allOf(disarm, onB(func(h *failover.Host) { h.OtherMaster = "c" })), client.CauseSecondMaster, "nnn", "b: following a second master, c (and 1 more problem)"},
 		{viewOfB(func(v *recovery.HostView) { v.Connected, v.Verdict = false, haven.VerdictUnreachable }), client.CauseHostSilent, "nyn", "b: not reporting"},
-		{viewOfB(func(v *recovery.HostView) { v.Leave = haven.LeaveShutdown }), client.CauseHostSilent, "yny", "b: it announced a shutdown"},
+		{viewOfB(func(v *recovery.HostView) { v.Leave = haven.LeaveShutdown }), client.CauseHostSilent, "yuy", "b: it announced a shutdown"},
 		{viewOfB(func(v *recovery.HostView) { v.RawInventory.Complete = false }), client.CauseLibvirtDown, "nyn", "b: libvirt cannot list the VMs"},
 		{viewOfB(func(v *recovery.HostView) {
 			v.RawInventory.Complete, v.RawInventory.Dormant, v.RawInventory.Known = false, true, []haven.VMID{"c-0"}

@@ -136,6 +136,7 @@ func TestPredictionSeeds(t *testing.T) {
 		271415028, // A witness becomes the master during packet loss, and has not counted three dropouts yet.
 		271600097, // The status says no for a VM whose cancelled migration left a process on an isolated host.
 		280100009, // Without a store, only the failing master had the report of its unprotected VM.
+		280101017, // A host loses power during its shutdown, and its last report is a second newer than its last heartbeat.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
