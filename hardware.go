@@ -50,3 +50,36 @@ type PartReadings struct {
 	At    time.Time `json:"-"`
 	Parts []Part    `json:"parts"`
 }
+
+// PartSource says where a reading comes from.
+type PartSource string
+
+// The sources of readings.
+const (
+	SourceBMC    PartSource = "bmc"
+	SourceKernel PartSource = "kernel"
+)
+
+// HardwareAction is the response to faults of a host's parts.
+type HardwareAction string
+
+// The values of response.hardware.action.
+const (
+	HardwareMigrate HardwareAction = "migrate"
+	HardwareReport  HardwareAction = "report"
+	HardwareOff     HardwareAction = "off"
+)
+
+// Degree says what the faults of its parts mean for a host. A higher degree is worse.
+type Degree int
+
+// The degrees.
+const (
+	DegreeNone     Degree = iota
+	DegreeDegraded        // It has lost redundancy.
+	DegreeFailing         // It is likely to go down soon.
+)
+
+func (d Degree) String() string {
+	return [...]string{DegreeNone: "none", DegreeDegraded: "degraded", DegreeFailing: "failing"}[d]
+}

@@ -35,6 +35,8 @@ type Summary struct {
 	VMsDown bool `json:"-"`
 	// MayBoot is set if the advice applies only once the host has had the time to boot.
 	MayBoot bool `json:"-"`
+	// Overtaken is set for the faults of a host that has gone down or into maintenance. They need no message then.
+	Overtaken bool `json:"-"`
 	// InFailover is set from the proof that the host is off until its incident is closed, which may follow a power-on.
 	InFailover bool `json:"-"`
 }
@@ -67,6 +69,7 @@ const (
 	TopicReadiness   Topic = "readiness"
 	TopicFenceDevice Topic = "fence-device"
 	TopicHostNetwork Topic = "host-network"
+	TopicHardware    Topic = "hardware" // of one host, or one kind of part of most hosts
 	TopicCapacity    Topic = "capacity"
 	TopicNoMaster    Topic = "no-master"
 	TopicIsolated    Topic = "isolated"

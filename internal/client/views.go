@@ -91,6 +91,8 @@ type Host struct {
 	GuestNetworks []GuestNetwork `json:"guest_networks,omitempty"`
 	// CutOffMarks lists the networks for which the host is the last choice, because it has cut a guest off.
 	CutOffMarks []CutOffMark `json:"cut_off_marks,omitempty"`
+	// Hardware is nil if nothing is known about its parts.
+	Hardware *Hardware `json:"hardware,omitempty"`
 	// Networks lists the networks that VMs can use on the host. It is nil if the host did not report them.
 	Networks    []string     `json:"networks,omitzero"`
 	Refuses     string       `json:"refuses,omitempty"` // why the host accepts no new VMs, if so

@@ -67,7 +67,7 @@ func keyClasses() []keyClass {
 		{class: classLive, keys: prefixedKeys("restart", `protect max_starts_in_flight max_starts_total memory_reserve_mib memory_overhead_mib memory_percent
 			vcpu_ratio host_failures admission start_guard wait_for_dark_hosts release_nfs_locks shared_paths`)},
 		{class: classLive, keys: prefixedKeys("migration", "max_per_host max_total network bandwidth timeout failback failback_after_failure failback_delay failback_max rebalance")},
-		{class: classLive, keys: prefixedKeys("response", "isolation storage_lost network_lost shutdown guest_hung")},
+		{class: classLive, keys: prefixedKeys("response", "isolation storage_lost network_lost hardware shutdown guest_hung")},
 		{class: classLive, keys: "platform hosts.*.platform_name"},
 		{class: classLive, keys: prefixedKeys("hosts.*", "address other_addresses storage_addresses checked_nfs_mounts zone fencing response")},
 	}

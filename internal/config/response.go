@@ -27,8 +27,8 @@ const (
 	StorageLostRestart StorageLostAction = "restart-elsewhere"
 )
 
-// Response configures how Haven responds to hosts that are alive but in trouble. By default, it leaves
-// their VMs alone.
+// Response configures how Haven responds to hosts that are alive but in trouble. By default, it stops
+// none of their VMs.
 type Response struct {
 	Isolation struct {
 		Action          IsolationAction
@@ -47,7 +47,8 @@ type Response struct {
 		Fence        bool          `json:",omitzero"`
 	}
 	GuestHung   struct{ Silence time.Duration }
-	NetworkLost NetworkLost `json:",omitzero"`
+	NetworkLost NetworkLost      `json:",omitzero"`
+	Hardware    HardwareResponse `json:",omitzero"`
 }
 
 // HostResponse is the part of Response that a host can override.
@@ -69,6 +70,7 @@ func defaultResponse() (r Response) {
 	r.Shutdown.Action, r.Shutdown.Timeout = ShutdownFreeze, 5*time.Minute
 	r.Shutdown.RestartAfter = 10 * time.Minute
 	r.NetworkLost = NetworkLost{Action: haven.NetworkLostReport, Delay: defaultNetworkLostDelay}
+	r.Hardware.Action = haven.HardwareMigrate
 	r.GuestHung.Silence = time.Minute // as vSphere HA's medium sensitivity
 	return r
 }
@@ -126,6 +128,7 @@ func (r *Response) keys() []field {
 			duration("delay", &s.Delay, 10*time.Second, 24*time.Hour, "How long the storage must be lost before the action starts."),
 		}),
 		r.NetworkLost.section(),
+		r.Hardware.section(),
 		section("shutdown", "Response to a clean shutdown or reboot of a host, such as systemctl reboot.", []field{
 			shutdownAction("action", &r.Shutdown.Action, "freeze: the VMs go down with the host and start there when it is back. failover: the VMs are shut down and started elsewhere. migrate: the VMs are live-migrated, and those that cannot be are failed over. The host's shutdown waits for this."),
 			duration("timeout", &r.Shutdown.Timeout, 10*time.Second, time.Hour, "How long the host's shutdown waits for VMs to leave. A guest that is still running after half of this time is destroyed."),

@@ -44,5 +44,6 @@ func protectiveValues() map[string][]string {
 		"response.isolation.action":    {"shutdown", "power-off"},
 		"response.storage_lost.action": {"restart-elsewhere"},
 		"response.network_lost.action": {"migrate"},
+		HardwareKey:                    {"", "migrate"},
 	}
 }

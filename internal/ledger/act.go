@@ -168,7 +168,7 @@ func (s *State) auditMigration(vm *VM, policy string, outcome Outcome, detail st
 
 // policyAuthor returns the name under which the audit log has a migration that a policy caused.
 func policyAuthor(policy string, vm *VM) string {
-	if policy == audit.NetworkLost {
+	if policy == audit.NetworkLost || policy == audit.Hardware {
 		policy += " policy"
 	}
 	return policy + " of " + vm.Name
@@ -185,6 +185,8 @@ func auditEntryOf(vm *VM, m *Migration) (by string, at time.Time) {
 		return policyAuthor(audit.Rebalance, vm), m.BegunAt
 	case MoveNetwork:
 		return policyAuthor(audit.NetworkLost, vm), m.BegunAt
+	case MoveHardware:
+		return policyAuthor(audit.Hardware, vm), m.BegunAt
 	case MoveMaintenance, MoveShutdown, MoveBack:
 	}
 	return "", time.Time{}

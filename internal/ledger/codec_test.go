@@ -81,6 +81,8 @@ func everyCommand() []Command {
 		inUse(1),
 		RecordGuest{VM: vm1, Epoch: 2, Result: "cut-off", Detail: "why", CutOff: lan, LinkDown: true, At: stamp},
 		ClearCutOffMarks{Host: "b", Path: lan},
+		overheats("b", 1),
+		AcknowledgeFaults{Host: "b", Revision: 1, By: "op", Reason: "why", At: stamp},
 		ForgetVM{VM: vm1, Epoch: 3},
 		SetOverride{VM: vm1, Protect: ProtectYes, Set: haven.Policy{Priority: haven.PriorityHigh, AllowedHosts: []haven.HostID{}}, Clear: []string{"groups"}, By: "op", At: stamp},
 		UnprotectVM{VM: vm1, Epoch: 3, Host: "a", Boot: "a1"},

@@ -325,6 +325,9 @@ func powerEventsHistory() (all []happened) {
 	// A VM crashes, and an operator shuts it down before its restart.
 	add(protect(vm2, "g", "g1"), FreeVM{VM: vm2, Epoch: 1, Host: "g", Boot: "g1", At: stamp})
 	add(StopVM{VM: vm2, Epoch: 1, By: "op", At: stamp.Add(time.Second)})
+
+	// A host overheats, and an operator accepts that.
+	add(overheats("g", 1), AcknowledgeFaults{Host: "g", Revision: 1, By: "op", Reason: "why", At: stamp})
 	return all
 }
 

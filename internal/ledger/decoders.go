@@ -12,6 +12,7 @@ func decoderOf(kind string) decoder {
 		kind   string
 		decode decoder
 	}{
+		{"acknowledge-faults", decodeBody[AcknowledgeFaults]},
 		{"advance-roll", decodeBody[AdvanceRoll]},
 		{"advance-shutdown", decodeBody[AdvanceShutdown]},
 		{"approve-rebalance", decodeBody[ApproveRebalance]},
@@ -79,6 +80,7 @@ func decoderOf(kind string) decoder {
 		{"record-cluster-outage", decodeBody[RecordClusterOutage]},
 		{"record-decisions", decodeBody[RecordDecisions]},
 		{"record-guest", decodeBody[RecordGuest]},
+		{"record-hardware", decodeBody[RecordHardware]},
 		{"record-nfs-lookups", decodeBody[RecordNFSLookups]},
 		{"record-sent", decodeBody[RecordSent]},
 		{"record-vm", decodeBody[RecordVM]},

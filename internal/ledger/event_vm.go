@@ -79,7 +79,7 @@ func (c BeginMigration) events(s *State) []Event {
 		return nil
 	}
 	text := fmt.Sprintf("%s is migrating from %s to %s", s.nameOf(c.VM), m.From, m.To)
-	if m.Request.Cause == MoveFailback || m.Request.Cause == MoveRebalance || m.Request.Cause == MoveNetwork {
+	if m.Request.Cause.IsPolicy() {
 		text = plain.Detailed(text, m.Request.Reason)
 	}
 	return singleEvent(Event{Kind: "vm-moves", At: m.BegunAt, Host: m.To, VM: c.VM, Text: text})

@@ -23,6 +23,7 @@ func (s *State) Excerpt(keep func(*VM) bool) Excerpt {
 	for id, h := range s.Hosts {
 		copied := *h
 		copied.Incident = ""
+		copied.Hardware = Hardware{Faults: h.Hardware.Faults} // Only they affect a placement.
 		part.Hosts[id] = &copied
 	}
 	for id, vm := range s.VMs {

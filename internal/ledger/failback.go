@@ -29,12 +29,15 @@ func (s *State) endDisplacementIfBack(vm *VM, host haven.HostID) {
 	}
 }
 
-// auditFailback adds the VM's migration, which is ending, to the audit log if it is a failback
-// or follows a lost network. No operator's request is there to explain it.
+// auditFailback adds the VM's migration, which is ending, to the audit log if it is a failback,
+// or follows a lost network or a failing part. No operator's request is there to explain it.
 func (s *State) auditFailback(vm *VM, outcome Outcome, detail string) {
 	s.auditNetworkMove(vm, outcome, detail)
 	if m := vm.OpenMigration(); m != nil && m.Request.Cause == MoveFailback {
 		s.auditMigration(vm, audit.Failback, outcome, detail)
+	}
+	if m := vm.OpenMigration(); m != nil && m.Request.Cause == MoveHardware {
+		s.auditMigration(vm, audit.Hardware, outcome, detail)
 	}
 }
 

@@ -20,6 +20,11 @@ const (
 	MoveFailback MoveCause = "failback-after-failure"
 )
 
+// IsPolicy reports whether Haven decides on such a migration by itself, and gives the reason in its request.
+func (c MoveCause) IsPolicy() bool {
+	return c == MoveFailback || c == MoveRebalance || c == MoveNetwork || c == MoveHardware
+}
+
 // MigrationRequest is the request behind a migration. Attempts for the same request are counted together.
 type MigrationRequest struct {
 	Cause  MoveCause `json:"cause"`

@@ -163,6 +163,8 @@ type Host struct {
 	NFSLookups []NFSLookup `json:"nfs_lookups,omitempty" level:"8"`
 	// CutOffMarks say from which networks it has cut guests off, oldest first.
 	CutOffMarks []CutOffMark `json:"cut_off_marks,omitempty" level:"8"`
+	// Hardware has the faults of its parts.
+	Hardware Hardware `json:"hardware,omitzero" level:"8"`
 	// PeakMiB is the most memory that its running VMs had together when one of them was stopped.
 	PeakMiB uint64 `json:"peak_mib,omitempty" level:"6"`
 	// Guard is what it last reported of its start guard.

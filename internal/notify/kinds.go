@@ -102,6 +102,8 @@ const (
 	KindDataDir            = "data-dir-unwritable"
 	KindDataDirLow         = "data-dir-nearly-full"
 	KindDataDirOK          = "data-dir-ok"
+	KindHardwareFault      = "hardware-fault"
+	KindHardwareFaultOver  = "hardware-fault-over"
 	KindPathLost           = "path-lost"
 	KindPathsOK            = "paths-ok"
 
@@ -280,6 +282,8 @@ func hostKinds() []Kind {
 			"Free space on the file system of data_dir on {host}. When it is full, the host can neither vote nor take VMs.",
 		},
 		{KindDataDirOK, ClassHost, Info, false, "The data directory of {host} is OK again", ""},
+		{KindHardwareFault, ClassHost, Warning, true, "{host} has a faulty part", "Repair {host}. For its faults and what Haven does about them, run: haven hosts {host}"},
+		{KindHardwareFaultOver, ClassHost, Info, false, "A fault of a part of {host} has ended", ""},
 		{KindPathLost, ClassHost, Warning, true, "A network path between hosts has failed", "Repair that network. To see which hosts cannot reach each other, run: haven doctor"},
 		{KindPathsOK, ClassHost, Info, false, "All network paths between hosts work again", ""},
 		{

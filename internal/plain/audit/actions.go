@@ -47,6 +47,7 @@ func hostAction(route, host string, d details) action {
 		"confirm-dead":    {"confirm", "confirmed", "that " + host + " is off"},
 		"release":         {"stop", "stopped", "waiting for " + host + " after a restore"},
 		"trust-bmc":       {"mark", "marked", "the BMC of " + host + " as trusted"},
+		"acknowledge":     {"acknowledge", "acknowledged", "the hardware faults of " + host},
 		"report":          {"collect", "collected", "a bug report from " + host},
 		"remove":          {"remove", "removed", host + " from the cluster"},
 		"fence/on":        {"power", "powered", "on " + host},

@@ -7,6 +7,7 @@ const (
 	Failback    = "failback"
 	Rebalance   = "rebalance"
 	NetworkLost = "network_lost"
+	Hardware    = "hardware"
 )
 
 // Migration is a migration that a policy caused.
@@ -19,6 +20,8 @@ func (m Migration) action() action {
 		route = " back" + route
 	case Rebalance:
 		route += " in a rebalance"
+	case Hardware:
+		route = " from the failing host " + m.From + " to " + m.To
 	}
 	return action{"migrate", "migrated", m.VMName + route}
 }

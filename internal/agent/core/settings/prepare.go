@@ -191,8 +191,11 @@ func checkKeyLevels(changes []client.SettingChange, level int) error {
 
 // keyLevel returns the ledger level from which every agent knows a key, or 0 if all agents do.
 func keyLevel(key string) int {
-	if key == config.PulledPlugKey {
+	switch key {
+	case config.PulledPlugKey:
 		return ledger.PulledPlugLevel
+	case config.HardwareKey:
+		return ledger.HardwareLevel
 	}
 	return 0
 }
