@@ -74,6 +74,8 @@ type PlanHost struct {
 	Refuses string
 	// LastResort hosts get only the VMs that the other hosts cannot take or failed to start.
 	LastResort bool
+	// Hardware makes a degraded host a last resort too. A failing host comes after all others.
+	Hardware haven.Degree
 	// FreeMiB is the memory that is neither used by running VMs, nor promised
 	// to VMs under orders, nor reserved for the host itself.
 	FreeMiB uint64
@@ -226,6 +228,9 @@ func (p *planner) bestHost(v, other int, fits func(h int) bool) int {
 	return best
 }
 
+// IsLastChoice reports whether a host gets only the VMs that the other hosts cannot take or failed to start.
+func (h PlanHost) IsLastChoice() bool { return h.LastResort || h.Hardware > haven.DegreeNone }
+
 // loadBand is the step in which load is compared, in percent, so that noise does
 // not outweigh memory.
 const loadBand = 25
@@ -233,7 +238,7 @@ const loadBand = 25
 // score rates a host for a VM. The fields are in order of importance.
 type score struct {
 	failed          int    // less is better
-	lastResort      int    // 1: a last resort
+	lastResort      int    // 1: a last resort; 2: a failing host
 	groupDoesNotFit int    // the rest of its group does not fit
 	shortMiB        uint64 // the memory that the host's own programs would take from the VM and that group
 	ruleViolations  int    // violations of preferred rules
@@ -282,7 +287,9 @@ func (p *planner) score(v, h int) score {
 	if len(vm.Preferred) > 0 && !slices.Contains(vm.Preferred, host.ID) {
 		s.notPreferred = 1
 	}
-	if host.LastResort {
+	if host.Hardware == haven.DegreeFailing {
+		s.lastResort = 2
+	} else if host.IsLastChoice() {
 		s.lastResort = 1
 	}
 	if p.returnHost[v] == h || (p.returnHost[v] < 0 && host.ID == vm.Last) {

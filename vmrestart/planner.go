@@ -491,6 +491,8 @@ func (p *planner) assign(v, h int, note string) {
 	}
 	if host.LastResort {
 		why += "; the host is unstable, but no other can take the VM"
+	} else if host.Hardware > haven.DegreeNone {
+		why += fmt.Sprintf("; the host's hardware is %s, but no better host can take the VM", host.Hardware)
 	}
 	if note != "" {
 		why += "; " + clip(note)

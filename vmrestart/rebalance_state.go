@@ -107,7 +107,7 @@ func (b *balancer) account(v, h, by int) {
 func (b *balancer) accepts(g goal, v, h int) bool {
 	host := &b.hosts[h]
 	switch {
-	case h == b.hostOf[v] || host.LastResort || host.MemoryPressure || b.p.obstacle(v, h) != noObstacle:
+	case h == b.hostOf[v] || host.IsLastChoice() || host.MemoryPressure || b.p.obstacle(v, h) != noObstacle:
 		return false
 	case b.p.shortage(v, h, nil) > 0:
 		return false

@@ -196,7 +196,9 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 }
 
 // watchesHardware reports whether the parts of hosts are read.
-func watchesHardware(*config.Config) bool { return true }
+func watchesHardware(cfg *config.Config) bool {
+	return cfg.Response.Hardware.Action != haven.HardwareOff
+}
 
 // runWhileEnabled adapts a loop that runs only while the settings ask for it.
 func (a *Agent) runWhileEnabled(wanted func(*config.Config) bool, run func(context.Context)) func(context.Context) error {

@@ -68,6 +68,8 @@ type Config struct {
 	// network must be down before VMs migrate.
 	NetworkLost      haven.NetworkLostPolicy
 	NetworkLostDelay time.Duration
+	// Hardware is the response to faults of a host's parts.
+	Hardware haven.HardwareAction
 	// ShutdownTimeout is how long a guest has to stop when its host shuts down.
 	ShutdownTimeout time.Duration
 	// RestartAfterShutdown is how long VMs wait for a host that shut down and is confirmed off,

@@ -125,7 +125,7 @@ func (fp *failbackPlanner) dueHosts(s *ledger.State, vm *ledger.VM) []haven.Host
 	}
 	return slices.DeleteFunc(hosts, func(id haven.HostID) bool {
 		since := fp.stableSince[id]
-		return since.IsZero() || fp.now.Sub(since) < fp.cfg.FailbackDelay
+		return since.IsZero() || fp.now.Sub(since) < fp.cfg.FailbackDelay || degreeOf(s, id) > haven.DegreeNone
 	})
 }
 
@@ -176,6 +176,8 @@ func FailbackStatus(s *ledger.State, vm *ledger.VM, cfg Config, now time.Time) s
 		return fmt.Sprintf("gave up after %d attempts (%s); to try again, run 'haven vm migrate %s %s'", last.Tries, last.Detail, vmArgument(vm.Name), hosts[0])
 	case now.Before(notBefore):
 		return fmt.Sprintf("a failure displaced it again after its last failback, so it does not return to %s before %s UTC", to, notBefore.UTC().Format(time.DateTime))
+	case !slices.ContainsFunc(hosts, func(id haven.HostID) bool { return degreeOf(s, id) == haven.DegreeNone }):
+		return fmt.Sprintf("returns to %s once the faults of its hardware have ended or are acknowledged", to)
 	case isThisFailback && last.Result == ledger.MoveWaits:
 		return fmt.Sprintf("cannot return to %s yet: %s", to, last.Detail)
 	}

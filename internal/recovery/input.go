@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/gueststatus"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/hardware"
 	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
@@ -43,6 +44,8 @@ type Input struct {
 	PowerSigns map[haven.IncidentID]PowerSigns
 	// Networks says where the guests' networks work.
 	Networks guestnet.State
+	// Parts has an entry for each hypervisor, with the current readings of its parts. Read it through PartsOf.
+	Parts map[haven.HostID]hardware.Readings
 	// MigrationChecks has the latest checks of VMs that were to migrate; see MigrationCheckOf. It is never modified.
 	MigrationChecks map[haven.VMID]MigrationCheck
 }

@@ -36,6 +36,7 @@ type Machine struct {
 	fencing   *fencer
 	cuts      *cutter
 	responses *responder
+	hardware  *hardwareWatcher
 
 	// VMs.
 	protection   *protector
@@ -64,6 +65,7 @@ func New(cfg Config) *Machine {
 	m.diskAlerts = &diskAlerter{stepContext: sc, open: map[haven.HostID]*diskAlert{}}
 	m.spaceAlerts = &spaceAlerter{stepContext: sc, open: map[string]spaceAlert{}}
 	m.guestAlerts = newGuestAlerter(sc)
+	m.hardware = &hardwareWatcher{stepContext: sc}
 	m.verifier = &guestVerifier{stepContext: sc, guests: map[haven.VMID]*guestProgress{}}
 	m.cuts = newCutter(sc, m.fencing, m.inventories)
 	m.locations = newVMLocator(sc, m.inventories)
@@ -116,6 +118,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	}
 	m.incidents.advanceAllProved(s)
 	m.protection.dropManaged(s)
+	m.protection.noteStranded(s)
 	m.protection.step(s)
 	m.locations.findCopies(s)
 	m.revisions.step(s)
@@ -135,6 +138,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.restarts.step(s)
 	m.migrations.beginAll(s)
 	m.shutdowns.shutDownAll(s)
+	m.hardware.step(s)
 	m.incidents.recordVerdicts(s)
 	m.alerts.watchHolds(s)
 	m.alerts.announceInterventions(s)

@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// migrator begins the live migrations that operators, maintenance, host shutdowns and failback
-// ask for, and follows each to its end.
+// migrator begins the live migrations that operators, maintenance, host shutdowns, failing
+// parts and failback ask for, and follows each to its end.
 type migrator struct {
 	*stepContext
 	inventories *inventoryCache
@@ -216,6 +216,8 @@ func (mg *migrator) cancelReason(s *ledger.State, vm *ledger.VM) string {
 		return "its target is leaving"
 	case target.Maintenance != nil && !mig.Request.CutOff:
 		return "its target was put into maintenance by " + target.Maintenance.By
+	case target.IsBeingEmptied() && mig.Request.Cause != ledger.MoveShutdown:
+		return "the hardware of its target is failing"
 	case s.Disarm != nil && s.Disarm.Now:
 		return "recovery is disarmed by " + s.Disarm.By
 	case mg.withdrawn(s, vm, mig):
@@ -246,6 +248,8 @@ func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migrat
 		return !slices.Contains(failbackHosts(s, vm, mg.cfg), mig.To)
 	case ledger.MoveNetwork:
 		return mg.networkMoveUseless(s, vm, mig)
+	case ledger.MoveHardware:
+		return !source.IsBeingEmptied()
 	}
 	return false
 }

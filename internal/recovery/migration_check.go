@@ -69,6 +69,7 @@ func (in Input) MigrationCheckOf(vm haven.VMID, host haven.HostID) MigrationChec
 // lacking is the result of hostsLacking.
 func migrationObstacles(s *ledger.State, in Input, lacking []haven.HostID, l pendingMove) map[haven.HostID]string {
 	obstacles := checkedObstacles(s, in, l)
+	maps.Copy(obstacles, failingTargets(s, l))
 	maps.Copy(obstacles, withStorage(nil, l.vm, lacking, in))
 	for host, why := range unmetBy(l.vm, lacking, in) {
 		if obstacles[host] == "" {

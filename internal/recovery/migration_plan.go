@@ -18,8 +18,10 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 	w := h.Maintenance
 	empties := s.MaintenanceOf(h, vm) == ledger.MaintenanceMigrate
 	reconnect, cutOff := mg.networkRequest(s, vm)
-	// An operator's request from before the maintenance must not block the drain.
+	escape, failing := hardwareRequest(s, h, &mg.in)
+	// An operator's request from before the maintenance or the fault must not block the drain.
 	requested := vm.MoveRequest != nil && (!empties || vm.MoveRequest.At.After(w.At))
+	requested = requested && (!failing || vm.MoveRequest.At.After(escape.Since))
 	switch {
 	case s.Shutdown.Active():
 		return moveRequest{}, false
@@ -29,9 +31,11 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 		return moveRequest{Cause: ledger.MoveOperator, Since: vm.MoveRequest.At, By: vm.MoveRequest.By, Reason: vm.MoveRequest.Reason, to: vm.MoveRequest.To}, true
 	case empties:
 		return moveRequest{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}, true
+	case failing:
+		return escape, true
 	case cutOff:
 		return reconnect, true
-	case vm.ReturnTo != nil && mg.takesBack(s, vm.ReturnTo.Host):
+	case vm.ReturnTo != nil && mg.takesBack(s, vm.ReturnTo.Host) && hardwareAllowsReturn(s, vm):
 		return moveRequest{Cause: ledger.MoveBack, Since: vm.ReturnTo.At, to: vm.ReturnTo.Host}, true
 	}
 	if want, ok := mg.rebalanceRequest(s, vm); ok {
@@ -60,10 +64,12 @@ func (r moveRequest) optional() bool {
 	return r.Cause == ledger.MoveFailback || r.Cause == ledger.MoveRebalance
 }
 
-// rank sorts the guests that are cut off first, and optional migrations last.
+// rank sorts the guests that are cut off first, then those on a failing host, and optional migrations last.
 func (r moveRequest) rank() int {
 	switch {
 	case r.CutOff:
+		return -2
+	case r.Cause == ledger.MoveHardware:
 		return -1
 	case r.optional():
 		return 1
@@ -121,6 +127,7 @@ func (mg *migrator) beginAll(s *ledger.State) {
 	slices.SortStableFunc(all, func(a, b pendingMove) int {
 		return cmp.Or(cmp.Compare(a.want.rank(), b.want.rank()), cmp.Compare(s.PolicyOf(a.vm).Priority.Rank(), s.PolicyOf(b.vm).Priority.Rank()))
 	})
+	all = mg.ofOneFailingHost(s, all, inFlight)
 	for i, p := range mg.planMoves(s, all, inFlight) {
 		l := all[i]
 		slotsFull := total >= mg.cfg.MovesTotal || inFlight[l.vm.Owner] >= mg.cfg.MovesPerHost || inFlight[p.Host] >= mg.cfg.MovesPerHost
@@ -235,7 +242,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[h
 	left := mg.placement.spareMemory(s, "")
 	// Marking a host as Slow makes the planner choose another host rather than wait for a slot. That is not wanted if
 	// the other host could be an unstable one, because a running VM can afford to wait.
-	unstable := slices.ContainsFunc(hosts, func(h vmrestart.PlanHost) bool { return h.LastResort && h.Refuses == "" })
+	unstable := slices.ContainsFunc(hosts, func(h vmrestart.PlanHost) bool { return h.IsLastChoice() && h.Refuses == "" })
 	emptied := mg.offerEmptiedHosts(s, hosts, all)
 	for i := range hosts {
 		if free, ok := left[hosts[i].ID]; ok {
@@ -377,7 +384,7 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
 		Request: l.want.MigrationRequest, ReturnsToSource: returns, BegunAt: mg.now,
 	}})
-	if l.want.Cause == ledger.MoveFailback || l.want.Cause == ledger.MoveRebalance || l.want.Cause == ledger.MoveNetwork {
+	if l.want.Cause.IsPolicy() {
 		p.Why = l.want.Reason
 	}
 	mg.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, DedupKey: fmt.Sprint(n), Text: fmt.Sprintf("%s is migrating from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})

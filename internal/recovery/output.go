@@ -101,6 +101,8 @@ type Output struct {
 	Unrecorded []Intervention
 	// ProtectProblems are the VMs whose present definition could not be put into the ledger.
 	ProtectProblems map[haven.VMID]ProtectProblem
+	// Stranded says why unprotected VMs could not leave a failing host.
+	Stranded map[haven.VMID]string
 	// Timers are the waits that delay a restart now.
 	Timers []Timer
 	// Wake is the longest time that may pass before the next step.

@@ -186,7 +186,7 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 		huge := freeHugePagesMiB(view.Load, cfg.MemoryPercent)
 		returning, free := t.reserve(h, &cfg, free, huge)
 		hosts = append(hosts, vmrestart.PlanHost{
-			ID: id, Refuses: whyRefusesVMs(s, h, view), LastResort: quarantined, FreeMiB: free,
+			ID: id, Refuses: whyRefusesVMs(s, h, view), LastResort: quarantined, Hardware: h.Hardware.Degree(), FreeMiB: free,
 			HugePagesMiB: huge - int64(t.unreportedHugeMiB), HostExcessMiB: hostExcessMiB(view, &cfg),
 			CPUs: view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Hosts[id].Zone,
 			Starting: t.starting, Slow: t.slow, Running: running, Groups: t.groups, Returning: returning,

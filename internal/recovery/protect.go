@@ -27,6 +27,7 @@ type protector struct {
 
 	idleSince    map[haven.VMID]time.Time // for each tracked VM (see stepTracked), since when its record has not been needed
 	nextReminder map[haven.VMID]time.Time // when to report that such a VM's autostart is still off
+	stranded     map[haven.VMID]strandedVM
 }
 
 func newProtector(sc *stepContext, inventories *inventoryCache, locations *vmLocator, migrations *migrator) *protector {
@@ -38,6 +39,7 @@ func newProtector(sc *stepContext, inventories *inventoryCache, locations *vmLoc
 		lastFetch:   map[string]time.Time{},
 		problems:    map[haven.VMID]ProtectProblem{},
 		devices:     map[haven.VMID]deviceListing{},
+		stranded:    map[haven.VMID]strandedVM{},
 	}
 }
 

@@ -38,7 +38,8 @@ func (pr *protector) shouldRecord(s *ledger.State, host haven.HostID, info haven
 	if WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread {
 		return true, false
 	}
-	return drainsUnprotected(s.Hosts[host]) && WhyNotTrackable(info) == "", true
+	toLeave := drainsUnprotected(s.Hosts[host]) || pr.leavesFailingHost(s, host, info.ID)
+	return toLeave && WhyNotTrackable(info) == "", true
 }
 
 // stepTracked advances the tracked VMs: unprotected VMs that are in State.VMs only for the duration of planned
@@ -116,6 +117,8 @@ func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
 	switch planned := pr.hasPlannedWork(s, vm); {
 	case planned && vm.MoveRequest != nil:
 		return "for the migration that an operator asked for"
+	case planned && pr.leavesFailingHost(s, vm.Owner, vm.ID):
+		return "to leave its failing host"
 	case planned && pr.awaitsGuest(vm):
 		return "for its guest to work"
 	case planned && vm.ReturnTo != nil:
@@ -158,7 +161,7 @@ func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 		return true
 	case !vm.Runs(): // The remaining work is live migration.
 		return false
-	case vm.MoveRequest != nil, pr.awaitsGuest(vm):
+	case vm.MoveRequest != nil, pr.awaitsGuest(vm), pr.leavesFailingHost(s, vm.Owner, vm.ID):
 		return true
 	case vm.ReturnTo != nil: // It is to return, unless Haven has given that up.
 		back := ledger.MigrationRequest{Cause: ledger.MoveBack, Since: vm.ReturnTo.At}

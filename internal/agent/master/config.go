@@ -43,7 +43,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		HoldAlarmAfter: cfg.Holds.AlarmAfter, HoldAlarmEvery: cfg.Holds.RepeatEvery,
 		StorageLostDelay: cfg.Response.StorageLost.Delay, ShutdownTimeout: cfg.Response.Shutdown.Timeout / 2,
 		NetworkLost: cfg.Response.NetworkLost.Action, NetworkLostDelay: cfg.Response.NetworkLost.Delay,
-		RestartAfterShutdown: cfg.Response.Shutdown.RestartAfter,
+		RestartAfterShutdown: cfg.Response.Shutdown.RestartAfter, Hardware: cfg.Response.Hardware.Action,
 
 		DarkAfter: detect.LivenessInterval(cfg), WaitForDark: cfg.Restart.WaitForDarkHosts, HasStores: cfg.ExpectedStores() > 0,
 

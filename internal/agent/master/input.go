@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/hardware"
 	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
@@ -70,6 +71,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	}
 	in.Starting = j.ClusterStarting
 	in.Networks = m.Networks()
+	in.Parts = rn.partReadings(reports)
 	in.MigrationChecks = m.migrationChecks.load()
 	in.DiskSums = newestDiskSums(j.DiskSums, reports)
 	cfg := rn.d.Config.Current()
@@ -79,6 +81,25 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		}
 	}
 	return in, reports
+}
+
+// partReadings returns the current readings of the parts of each hypervisor that has reported.
+func (rn *Reconciler) partReadings(reports map[haven.HostID]*evidence.HostReport) map[haven.HostID]hardware.Readings {
+	all, cfg := map[haven.HostID]hardware.Readings{}, rn.d.Config.Current()
+	for id, rep := range reports {
+		if rep == nil || cfg.Hosts[id].Role == haven.RoleWitness {
+			continue
+		}
+		readings := hardware.Readings{}
+		if latest, known := rn.d.Power.BMCParts(id); known {
+			readings[haven.SourceBMC] = latest
+		}
+		if latest, known := rep.KernelParts.Readings(rep.At); known {
+			readings[haven.SourceKernel] = latest
+		}
+		all[id] = readings
+	}
+	return all
 }
 
 // hostView builds the recovery machine's view of a host from the detector's result and the host's
@@ -133,6 +154,9 @@ func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, repor
 	in.PowerSigns = rn.d.Fencer.PowerSigns(s)
 	for id, v := range in.Hosts {
 		h, rep := s.Hosts[id], reports[id]
+		if h != nil && h.Power.WhyBlocked() != "" { // The BMC may be another host's.
+			delete(in.Parts[id], haven.SourceBMC)
+		}
 		if h != nil && s.Incidents[h.Incident] != nil {
 			v.BMC = rn.d.Fencer.BMCState(in.Now, s.Incidents[h.Incident])
 		}

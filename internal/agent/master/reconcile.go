@@ -87,6 +87,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		m.unrecorded.Store(new(out.Unrecorded))
 		m.timers.Store(new(out.Timers))
 		m.protectProblems.Store(new(out.ProtectProblems))
+		m.stranded.Store(new(out.Stranded))
 		rn.taskTerm.set(m.Leadership)
 	})
 	commands := append(out.Commands, rn.pendingUpdates()...)

@@ -26,10 +26,11 @@ type Term struct {
 	ready   bool // everything that earlier masters committed is applied here
 	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
-	// unrecorded, timers and protectProblems are from the recovery machine's latest output.
+	// unrecorded, timers, protectProblems and stranded are from the recovery machine's latest output.
 	unrecorded      atomic.Pointer[[]recovery.Intervention]
 	timers          atomic.Pointer[[]recovery.Timer]
 	protectProblems atomic.Pointer[map[haven.VMID]recovery.ProtectProblem]
+	stranded        atomic.Pointer[map[haven.VMID]string]
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
 	survey      hostcheck.Survey
 	assessments atomic.Pointer[Assessments]
@@ -162,6 +163,14 @@ func (m *Term) ProtectProblems() map[haven.VMID]recovery.ProtectProblem {
 		return nil
 	}
 	if all := m.protectProblems.Load(); all != nil {
+		return *all
+	}
+	return nil
+}
+
+// Stranded returns why unprotected VMs could not leave a failing host. The caller must not change the result.
+func (m *Term) Stranded() map[haven.VMID]string {
+	if all := m.stranded.Load(); all != nil {
 		return *all
 	}
 	return nil

@@ -1,0 +1,241 @@
+package hardware
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// evaluation decides the next record of one host. It modifies nothing that the ledger has.
+type evaluation struct {
+	s    *ledger.State
+	in   *Input
+	host *ledger.Host
+	// running is nil if the host is not known to run.
+	running *runningHost
+	room    room
+}
+
+func (e evaluation) next() ledger.Hardware {
+	hw := e.host.Hardware
+	hw.Faults = slices.Clone(hw.Faults)
+	hw.Ended = slices.Clone(hw.Ended)
+	for o := range e.running.all() {
+		switch i := indexOfFault(hw.Faults, o); {
+		case i >= 0:
+			e.followFault(&hw, i, o)
+		case o.part.State == haven.PartOK:
+			noteGood(&hw, o)
+		case o.isConfirmed() && !e.awaitsOtherHosts(o):
+			e.beginFault(&hw, o)
+		}
+	}
+	e.forgetRenamedSupplies(&hw)
+	for i := range hw.Faults {
+		e.classify(&hw, &hw.Faults[i])
+	}
+	e.decideEmptying(&hw)
+	hw.Faults = orNil(hw.Faults)
+	hw.Ended = orNil(hw.Ended)
+	return hw
+}
+
+// noteGood remembers that a part works.
+func noteGood(hw *ledger.Hardware, o *observation) {
+	kind := o.part.Kind
+	i, known := slices.BinarySearch(hw.Good[kind], o.hash)
+	if len(hw.Good[kind]) >= ledger.MaxGoodOfKind {
+		return
+	}
+	if !known {
+		setGood(hw, kind, slices.Insert(slices.Clone(hw.Good[kind]), i, o.hash))
+	}
+	if kind == haven.PartPowerSupply && !slices.Contains(hw.Supplies, o.part.Name) {
+		hw.Supplies = append(slices.Clone(hw.Supplies), o.part.Name)
+	}
+}
+
+// forgetGood makes a part's slot an empty one.
+func forgetGood(hw *ledger.Hardware, source haven.PartSource, p haven.Part) {
+	if i, known := slices.BinarySearch(hw.Good[p.Kind], ledger.HashOfPart(source, p)); known {
+		setGood(hw, p.Kind, slices.Delete(slices.Clone(hw.Good[p.Kind]), i, i+1))
+	}
+	if i := slices.Index(hw.Supplies, p.Name); i >= 0 && p.Kind == haven.PartPowerSupply {
+		hw.Supplies = orNil(slices.Delete(slices.Clone(hw.Supplies), i, i+1))
+	}
+}
+
+func setGood(hw *ledger.Hardware, kind haven.PartKind, parts []ledger.PartHash) {
+	all := map[haven.PartKind][]ledger.PartHash{}
+	maps.Copy(all, hw.Good)
+	all[kind] = parts
+	hw.Good = all
+}
+
+// forgetRenamedSupplies drops the old names once the BMC lists only power supplies with new ones.
+func (e evaluation) forgetRenamedSupplies(hw *ledger.Hardware) {
+	old := e.host.Hardware.Supplies
+	if len(hw.Supplies) <= len(old) {
+		return
+	}
+	listed := e.in.Running[e.host.ID][haven.SourceBMC].Parts
+	if slices.ContainsFunc(old, func(name string) bool { return lists(listed, haven.PartPowerSupply, name) }) {
+		return
+	}
+	for _, name := range old {
+		forgetGood(hw, haven.SourceBMC, haven.Part{Kind: haven.PartPowerSupply, Name: name})
+	}
+}
+
+// awaitsOtherHosts reports whether a bad part must wait, because other hosts may soon show the same trouble.
+func (e evaluation) awaitsOtherHosts(o *observation) bool {
+	sp, mayShare := e.room[o.part.Kind]
+	switch {
+	case !mayShare, sp.isShared(), e.in.Now.Sub(o.badSince) >= maxWait:
+		return false
+	case !e.host.Hardware.WasGood(o.part.Kind, o.hash): // It is only reported.
+		return false
+	case sp.mayBeShared():
+		return true
+	case o.part.Kind != haven.PartTemperature:
+		return false
+	case o.isFailed() && !e.inletIsHot(): // The heat arises in the host.
+		return false
+	}
+	return e.in.Now.Sub(sp.latestOnset) < RoomWait
+}
+
+func (e evaluation) inletIsHot() bool {
+	for o := range e.running.all() {
+		if o.isBad() && isInlet(o.part) && e.host.Hardware.WasGood(o.part.Kind, o.hash) {
+			return true
+		}
+	}
+	return false
+}
+
+func (e evaluation) beginFault(hw *ledger.Hardware, o *observation) {
+	f := ledger.Fault{Source: o.source, Part: o.part, Since: o.badSince.UTC(), FromStart: !hw.WasGood(o.part.Kind, o.hash)}
+	if f.FromStart && o.part.State == haven.PartAbsent { // An operator has just accepted that the slot is empty.
+		return
+	}
+	// Parts that never worked, and the many warnings of a hot room, must leave room for a part that fails.
+	limit := ledger.MaxFaults
+	if f.FromStart || !o.isFailed() {
+		limit /= 2
+	}
+	if len(hw.Faults) >= limit {
+		return
+	}
+	if i := slices.IndexFunc(hw.Ended, func(past ledger.EndedFault) bool { return past.Part == o.hash }); i >= 0 {
+		f.Recurred = e.in.Now.Sub(hw.Ended[i].At) < RemembersFor
+		f.EmptiedBefore = f.Recurred && hw.Ended[i].Emptied
+		hw.Ended = slices.Delete(hw.Ended, i, i+1)
+	}
+	hw.Faults = append(hw.Faults, f)
+}
+
+// followFault ends the fault with the index i, or changes its state, once the part has read accordingly for long enough.
+func (e evaluation) followFault(hw *ledger.Hardware, i int, o *observation) {
+	f, steadyFor := &hw.Faults[i], RepairedAfter
+	if f.Recurred {
+		steadyFor = RepairedAgainAfter
+	}
+	wasFailed := severityOf(f.Part) == failed
+	switch {
+	case !o.isBad() && o.at.Sub(o.badSince) >= steadyFor:
+		ended := ledger.EndedFault{Part: o.hash, At: e.in.Now.UTC(), Emptied: f.Emptied || f.EmptiedBefore}
+		hw.Ended = append(hw.Ended[max(0, len(hw.Ended)+1-ledger.MaxFaults):], ended)
+		hw.Faults = slices.Delete(hw.Faults, i, i+1)
+		if o.part.State == haven.PartOK {
+			noteGood(hw, o)
+		}
+	case !wasFailed && o.isFailed() && o.isConfirmed() && !e.awaitsOtherHosts(o):
+		f.Part = o.part
+		f.AcknowledgedBy = ""
+	case wasFailed && o.severity == impaired && o.at.Sub(o.failedSince) >= steadyFor:
+		f.Part = o.part
+		f.Recurred = true
+	case f.AcknowledgedBy != "" && f.Part.State == haven.PartAbsent && o.part.State == haven.PartAbsent:
+		forgetGood(hw, o.source, o.part)
+	}
+}
+
+// classify decides what a fault means for the host. Without a reading of the part, it can only become shared.
+func (e evaluation) classify(hw *ledger.Hardware, f *ledger.Fault) {
+	if f.FromStart {
+		return
+	}
+	o, sp := e.running.find(*f), e.room[f.Part.Kind]
+	switch {
+	case sp.isShared():
+		f.Shared = true
+	case o != nil && o.staysBad() && !sp.mayBeShared(): // The other hosts have recovered.
+		f.Shared = false
+	}
+	if o == nil {
+		return
+	}
+	wasFailing := f.Failing
+	f.Failing = severityOf(f.Part) == failed && e.endsHost(hw, f.Part.Kind)
+	if wasFailing && !f.Failing && f.Emptied {
+		f.EmptiedBefore = true
+	}
+}
+
+// endsHost reports whether a host is likely to go down because of its failed parts of a kind.
+func (e evaluation) endsHost(hw *ledger.Hardware, kind haven.PartKind) bool {
+	switch {
+	case kind == haven.PartBond, kind == haven.PartMultipath:
+		return false
+	case !hasSpares(kind):
+		return true
+	}
+	lost := 0
+	for _, f := range hw.Faults {
+		if f.Part.Kind == kind && severityOf(f.Part) == failed && hw.WasGood(kind, f.Hash()) {
+			lost++
+		}
+	}
+	return 2*lost > len(hw.Good[kind])
+}
+
+// decideEmptying begins or ends the emptying of the host. It begins only while a part still reads as failed. It
+// then goes on until the fault ends, because a host that has lost some load often reads better for a while.
+func (e evaluation) decideEmptying(hw *ledger.Hardware) {
+	isFailedNow := func(f ledger.Fault) bool {
+		o := e.running.find(f)
+		return f.MovesVMs() && o != nil && o.isFailed()
+	}
+	switch {
+	case e.in.Action != haven.HardwareMigrate, !slices.ContainsFunc(hw.Faults, ledger.Fault.MovesVMs):
+		hw.Emptying = nil
+	case e.host.IsBeingEmptied():
+		e.noteEmptied(hw)
+	case e.s.Disarm == nil && slices.ContainsFunc(hw.Faults, isFailedNow):
+		hw.Emptying = &ledger.Emptying{Boot: e.host.Boot, Since: e.in.Now.UTC()}
+	default:
+		hw.Emptying = nil
+	}
+}
+
+// noteEmptied marks the faults because of which a VM has begun to leave.
+func (e evaluation) noteEmptied(hw *ledger.Hardware) {
+	for i := range hw.Faults {
+		if f := &hw.Faults[i]; f.MovesVMs() && !f.Emptied {
+			f.Emptied = e.someVMLeaves()
+		}
+	}
+}
+
+func (e evaluation) someVMLeaves() bool {
+	request := ledger.MigrationRequest{Cause: ledger.MoveHardware, Since: e.host.Hardware.Emptying.Since}
+	for _, vm := range e.s.VMs {
+		if m := vm.Migration; m != nil && m.From == e.host.ID && m.To != "" && m.Request.Same(request) {
+			return true
+		}
+	}
+	return false
+}
