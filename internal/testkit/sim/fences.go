@@ -41,7 +41,7 @@ func (l *processRun) fences(cfg *config.Config, secrets *config.Secrets, id have
 	if _, named := config.SecretName(conf.PasswordFile); named {
 		d.password = secrets.File(conf.PasswordFile)
 	}
-	all.Levels = append(all.Levels, []power.Device{{Name: "bmc", Key: key, Address: conf.Address.String(), Driver: d, Chassis: true}})
+	all.Levels = append(all.Levels, []power.Device{{Name: "bmc", Key: key, Address: conf.Address.String(), Driver: h.c.withSensors(d), Chassis: true}})
 	return all, nil
 }
 

@@ -64,6 +64,7 @@ type Host struct {
 	dataDirLocked atomic.Bool
 	noRelease     atomic.Bool // see BreakLockRelease
 	uplink        guestUplink
+	sensors       sensors
 	records       atomic.Uint64 // read from stores
 	sentInBoot    atomic.Pointer[sentInBoot]
 
@@ -469,6 +470,9 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		d.Hypervisor.Starts = l.checkStarts(d.Hypervisor.Starts)
 		p.connectGuard(d.Hypervisor.Guard)
 		d.Hypervisor.Reset = func() error { return h.resetItself(l) }
+		if c.s.Sensors {
+			d.KernelParts = func() []haven.Part { return h.readParts(haven.SourceKernel) }
+		}
 		if c.s.Watchdogs {
 			d.Watchdog = h.watchdog.deps(l)
 		}

@@ -82,6 +82,8 @@ type Scenario struct {
 	Ceph bool
 	// BlockStores is how many of the stores, from the last, are not on NFS.
 	BlockStores int
+	// Sensors lets the BMCs and the kernels report the parts of the hypervisors; see Host.SetPart.
+	Sensors bool
 	// NoBMCs, with Init, leaves the hosts without fence devices.
 	NoBMCs bool
 	// FreeBSD makes that server drop every client that it is asked about.

@@ -19,6 +19,7 @@ type site struct {
 	bootTakes    time.Duration
 	noStartIsDue func() bool
 	noRolls      bool
+	sensors      bool
 	// playWithGuests sets these. Both may be nil.
 	guests          *siteGuests
 	afterWorkBegins func()

@@ -44,7 +44,7 @@ func TestSiteSeeds(t *testing.T) {
 	playSites(t, seedsAnd(3, failedWithoutGuests...), failedWithoutGuests, true, func(s site) {
 		s.drawServers()
 		s.playWithGuests(func(s site) {
-			s.play(append(s.siteEvents(), s.hostEvents()...))
+			s.playWithParts(func(s site) { s.play(append(s.siteEvents(), s.hostEvents()...)) })
 			if s.oneIn(3) {
 				s.agentDies()
 			}
@@ -68,7 +68,8 @@ func TestInstantSiteSeeds(t *testing.T) {
 	})
 }
 
-// playSites plays each seed. Those in withoutGuests found bugs with VMs that had no network, and stay as they were.
+// playSites plays each seed. Those in withoutGuests found bugs with VMs that had no network and hosts that had no
+// sensors, and stay as they were.
 func playSites(t *testing.T, seeds, withoutGuests []uint64, faultyChips bool, play func(site)) {
 	t.Helper()
 	plans := []setup.Plan{{}, {Watchdog: true}, {}, {Watchdog: true, PatientWatchdog: true}}
@@ -83,6 +84,7 @@ func playSites(t *testing.T, seeds, withoutGuests []uint64, faultyChips bool, pl
 				s.Seed, s.Unsettled, s.Logs = seed, false, true
 				s.BootTakes = bootTakes
 				s.GuestNetwork = !slices.Contains(withoutGuests, seed)
+				s.Sensors = s.GuestNetwork
 				if faultyChips {
 					s.Chips = drawChips(seed)
 				}
@@ -92,7 +94,10 @@ func playSites(t *testing.T, seeds, withoutGuests []uint64, faultyChips bool, pl
 				if drawsLeases(seed) {
 					d.untilOnlyLeased(d.Hosts()...)
 				}
-				play(site{desk: d, seed: seed, r: rand.New(rand.NewPCG(seed, 12)), bootTakes: bootTakes, noStartIsDue: d.CompareWithPlainLibvirt()})
+				play(site{
+					desk: d, seed: seed, r: rand.New(rand.NewPCG(seed, 12)), bootTakes: bootTakes,
+					noStartIsDue: d.CompareWithPlainLibvirt(), sensors: !slices.Contains(withoutGuests, seed),
+				})
 			})
 		})
 	}
