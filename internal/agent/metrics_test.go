@@ -34,6 +34,7 @@ func readFile(t *testing.T, path string) string {
 // absentMetrics have no value on a single idle agent.
 var absentMetrics = []string{
 	"haven_guest_network_up",
+	"haven_host_hardware_degree", "haven_host_parts", // it has no sensors
 	"haven_watchdog_armed", // it is on standby
 	"haven_lease_held",     // fencing.lease is off
 	"haven_vms_awaiting_operator",

@@ -11,8 +11,8 @@ import (
 )
 
 func (a *app) host() *cobra.Command {
-	return group("host", "List, add, change, remove or release hosts, or trust a BMC", "  haven host add kvm-04 --bmc 10.1.0.14\n  haven host release kvm-03\n  haven host remove kvm-03 --reason \"scrapped\"\n  haven host trust-bmc kvm-03",
-		a.hostList(), a.hostAdd(), a.hostInvitations(), a.hostUninvite(), a.hostRelease(), a.hostRemove(), a.hostSetAddress(), a.hostTrustBMC())
+	return group("host", "List, add, change or remove hosts, or clear what Haven holds against one", "  haven host add kvm-04 --bmc 10.1.0.14\n  haven host release kvm-03\n  haven host remove kvm-03 --reason \"scrapped\"\n  haven host trust-bmc kvm-03",
+		a.hostAcknowledge(), a.hostList(), a.hostAdd(), a.hostInvitations(), a.hostUninvite(), a.hostRelease(), a.hostRemove(), a.hostSetAddress(), a.hostTrustBMC())
 }
 
 func (a *app) hostRelease() *cobra.Command {

@@ -22,7 +22,7 @@ func (a *app) hosts() *cobra.Command {
 		Use: "hosts [HOST]", Short: "Show each host's state and the reasons for it", Args: cobra.MaximumNArgs(1),
 		Long: `Show what Haven concludes about each host (VERDICT) and for how long, and the
 state of its network, its storage heartbeat, its helper and its power. With a
-name, show all evidence for that host.`,
+name, show all evidence for that host, and the readings of its parts.`,
 		Example: "  haven hosts\n  haven hosts kvm-03\n  haven hosts kvm-03 -o json",
 	}
 	to := a.addTargetFlags(cmd)
@@ -150,6 +150,7 @@ func (a *app) hostNotes(h client.Host) []string {
 	}
 	notes = append(notes, guestNetworkTexts(h, false)...)
 	notes = append(notes, cutOffMarkTexts(h)...)
+	notes = append(notes, hardwareNotes(h.Hardware)...)
 	notes = append(notes, labelled("quarantined", plain.Capital(h.Quarantine)))
 	notes = append(notes, labelled("cannot be fenced, "+haven.HoldIdentity, h.WrongDevice))
 	notes = append(notes, labelled("held", a.holdText(h.Hold, h.HoldText)), labelled("takes no VMs now", h.Refuses))
@@ -302,6 +303,7 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 				formatMemory(h.Load.HugePagesFreeMiB), formatMemory(h.Load.HugePagesMiB)))
 		}
 	}
+	a.showHardware(h.Hardware)
 	if h.Proof != nil {
 		a.printf("\nProof\n")
 		a.showProof(*h.Proof, names)

@@ -508,6 +508,32 @@ tests:
               description: Check the uplinks of the hosts. "haven status" names the VMs.
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/guest-networks.md#what-is-checked'
 
+  - name: a host is degraded for ten minutes, and then failing
+    interval: 1m
+    input_series:
+      - {series: 'haven_host_hardware_degree{job="haven",instance="kvm-01",host="kvm-02"}', values: '0x5 1x9 2x9 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HavenHostDegraded, exp_alerts: []}
+      - {eval_time: 30m, alertname: HavenHostDegraded, exp_alerts: []}
+      - eval_time: 13m
+        alertname: HavenHostDegraded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: haven, instance: kvm-01, host: kvm-02}
+            exp_annotations:
+              summary: 'The hardware of kvm-02 is degraded'
+              description: The host has lost redundancy. "haven hosts kvm-02" names the part.
+              runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/hardware.md#repair-the-host
+      - {eval_time: 4m, alertname: HavenHostFailing, exp_alerts: []}
+      - {eval_time: 30m, alertname: HavenHostFailing, exp_alerts: []}
+      - eval_time: 20m
+        alertname: HavenHostFailing
+        exp_alerts:
+          - exp_labels: {severity: critical, job: haven, instance: kvm-01, host: kvm-02}
+            exp_annotations:
+              summary: 'The hardware of kvm-02 is failing'
+              description: The host is likely to go down soon. "haven hosts kvm-02" names the part, and the VMs that cannot move.
+              runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/hardware.md#what-haven-does
+
   - name: the disk requests of a VM fail for ten minutes
     interval: 1m
     input_series:

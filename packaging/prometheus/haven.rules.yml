@@ -151,6 +151,24 @@ groups:
           description: The guests get I/O errors and may lose writes. "haven status" names the VMs and their disks.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/monitoring.md#failing-disk-requests
 
+      - alert: HavenHostDegraded
+        expr: haven_host_hardware_degree == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The hardware of {{ $labels.host }} is degraded'
+          description: The host has lost redundancy. "haven hosts {{ $labels.host }}" names the part.
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/hardware.md#repair-the-host
+
+      - alert: HavenHostFailing
+        expr: haven_host_hardware_degree == 2
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The hardware of {{ $labels.host }} is failing'
+          description: The host is likely to go down soon. "haven hosts {{ $labels.host }}" names the part, and the VMs that cannot move.
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/hardware.md#what-haven-does
+
       # The reasons that are left out have alerts of their own. The host is left out, so that a move does not begin it again.
       - alert: HavenVMNotWorking
         expr: max without (instance, host, state) (haven_vm_guest_status{state="not-working",reason!~"network-down|storage-down|guest-hung"}) == 1

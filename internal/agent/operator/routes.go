@@ -211,6 +211,8 @@ func (ap *API) actionRoutes() []api.Route {
 		ap.actionRoute("/v1/hosts/{host}/confirm-dead", api.AccessOperator,
 			"Confirms that a host is off, so that its VMs can restart elsewhere.", ap.commands.confirmDead),
 		ap.actionRoute("/v1/hosts/{host}/release", api.AccessAdmin, "Stops waiting for a host to report after the ledger was restored.", ap.commands.releaseHost),
+		ap.actionRouteWithResult("/v1/hosts/{host}/acknowledge", api.AccessOperator,
+			"Accepts the present faults of a host's parts, so that they no longer count. The answer has a note that names them.", ap.commands.acknowledgeFaults),
 		ap.actionRouteWithResult("/v1/hosts/{host}/trust-bmc", api.AccessAdmin,
 			"Trusts a host's fence devices again once the host reports and they read on. The answer has a note if that is not yet so.", ap.commands.trustPower),
 	}

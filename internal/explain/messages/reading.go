@@ -43,7 +43,7 @@ func (c *Conversation) read(now time.Time, st client.Status) *reading {
 		}
 		takesHostAway := s.Subject.Topic == client.TopicHost || s.Subject.Topic == client.TopicMaintenance
 		e := r.add(newEntry(s, notReady && takesHostAway))
-		e.explained = aboutVMs[s.Subject.Topic] > maxVMEntries || repeatsMountAdvice(st, s)
+		e.explained = aboutVMs[s.Subject.Topic] > maxVMEntries || repeatsMountAdvice(st, s) || s.Overtaken
 	}
 	c.bootsSince = bootsSince
 	if !st.Stale && st.Readiness != nil && st.Readiness.State != client.ReadinessUnknown {
@@ -57,7 +57,7 @@ func (c *Conversation) read(now time.Time, st client.Status) *reading {
 func (c *Conversation) addRisks(now time.Time, r *reading) {
 	var failureOngoing, failureIsFresh bool
 	for _, e := range r.entries {
-		if e.Of == summary.OfPlanned || e.Subject.Topic == client.TopicDisarmed {
+		if e.Of == summary.OfPlanned || e.Subject.Topic == client.TopicDisarmed || e.Subject.Topic == client.TopicHardware {
 			continue
 		}
 		age, working := time.Duration(0), e.Severity == client.SeverityWorking

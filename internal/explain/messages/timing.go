@@ -84,6 +84,7 @@ func rulesFor(topic client.Topic) rules {
 		client.TopicVMDisks:     {begins: "vm-disk-errors", ends: "vm-disk-errors-over", endsAfter: 5 * time.Minute},
 		client.TopicVMGuest:     {begins: "vm-not-working", ends: kindGuestWorks, endsAfter: 2 * time.Minute},
 		client.TopicVMNetwork:   {begins: "vm-network-lost", ends: kindNetworkBack},
+		client.TopicHardware:    {begins: notify.KindHardwareFault, ends: notify.KindHardwareFaultOver},
 		client.TopicReadiness:   risk(notify.KindNotReady, notify.KindReady),
 		client.TopicFenceDevice: risk(notify.KindDeviceBad, notify.KindDeviceGood),
 		client.TopicHostNetwork: risk("host-network-lost", kindNetworkBack),

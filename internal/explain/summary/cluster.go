@@ -35,6 +35,7 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 	})
 	st.Summaries = all
 	all = append(all, ofReadiness(st)...)
+	all = append(all, f.ofHardware(all)...)
 	for _, v := range f.FailingGuests {
 		if s, ok := f.ofGuest(v); ok {
 			all = append(all, s)

@@ -29,6 +29,8 @@ type Facts struct {
 	TroubledVMs []client.VM
 	// FailingGuests are the VMs whose guests do not work. Only the status needs them.
 	FailingGuests []client.VM
+	// FaultyHosts are the hosts whose parts have faults. Only the status needs them.
+	FaultyHosts []haven.HostID
 	// Host returns a host's view, or the zero value.
 	Host func(haven.HostID) client.Host
 	// VMs returns the names of the VMs that were last known to run on a host.

@@ -24,7 +24,8 @@ func Healthy(st client.Status) bool {
 func (f Facts) Headline(st client.Status) string {
 	live := slices.DeleteFunc(slices.Clone(st.Summaries), func(s client.Summary) bool {
 		worksNow := s.Of == "host" && s.Severity != client.SeverityCritical && f.host(s.Host).Verdict == haven.VerdictHealthy
-		return worksNow || s.Severity == client.SeverityOK || s.Of == "vm" || s.Of == "readiness"
+		hasOwnSentence := s.Subject.Topic == client.TopicHardware
+		return worksNow || hasOwnSentence || s.Severity == client.SeverityOK || s.Of == "vm" || s.Of == "readiness"
 	})
 	switch {
 	case st.Stale:
@@ -168,7 +169,7 @@ func countVMs(vms []ProtectedVM) (clause string, worst ProtectedVM) {
 // explainsVM reports whether a summary is about the reason why a VM does not run.
 func (f Facts) explainsVM(s client.Summary, vm ProtectedVM) bool {
 	switch {
-	case vm.Condition == Running:
+	case vm.Condition == Running, s.Subject.Topic == client.TopicHardware:
 		return false
 	case f.isSiteWide(s):
 		return true

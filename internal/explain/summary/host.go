@@ -200,7 +200,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 	if f.Stale {
 		a = restoreMaster()
 	}
-	return withLostNetwork(a.applyTo(s), h)
+	return f.withHardware(withLostNetwork(a.applyTo(s), h), h)
 }
 
 // unknownHost describes a host that the master cannot evaluate.

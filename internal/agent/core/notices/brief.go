@@ -22,7 +22,7 @@ func isInStatus(n recovery.Notice) bool {
 		recovery.KindActionRequired, "brake-holds", "vm-held", "hold-lasts", "hold-over",
 		"vm-ended", "vm-released", "vm-ordered", "vm-started", "vm-refused", "vm-not-awaited",
 		"vm-disk-errors", "vm-disk-errors-over", "vm-network-lost", "host-network-lost", "host-network-back",
-		recovery.KindGuestFails, recovery.KindGuestWorks,
+		recovery.KindGuestFails, recovery.KindGuestWorks, notify.KindHardwareFault, notify.KindHardwareFaultOver,
 		notify.KindNotReady, notify.KindReady, notify.KindCapacityLost, notify.KindCapacityBack, notify.KindAdmission,
 		notify.KindRollPaused:
 		return true

@@ -33,6 +33,7 @@ func (mt *Metrics) Register(m *prom.Metrics) {
 	mt.measureReadiness(m)
 	mt.measureGuestNetworks(m)
 	mt.measureDiskFaults(m)
+	mt.measureHardware(m)
 	mt.measureGuests(m)
 }
 

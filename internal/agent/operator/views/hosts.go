@@ -22,7 +22,8 @@ import (
 // Hosts returns the views of all configured hosts, sorted by name.
 func (vw *Views) Hosts() []client.Host { return vw.SelectHosts("") }
 
-// SelectHosts is like Hosts, but returns no other host than the given one, unless that is empty.
+// SelectHosts is like Hosts, but returns no other host than the given one, unless that is empty. It then lists
+// that host's parts too.
 func (vw *Views) SelectHosts(only haven.HostID) []client.Host {
 	out := []client.Host{}
 	vw.withBuilder(func(r *viewBuilder) {
@@ -33,6 +34,9 @@ func (vw *Views) SelectHosts(only haven.HostID) []client.Host {
 			}
 		}
 	})
+	if only != "" && len(out) == 1 && out[0].Hardware != nil {
+		out[0].Hardware.Parts = vw.Parts(only)
+	}
 	return out
 }
 
@@ -104,6 +108,7 @@ func (r *viewBuilder) host(id haven.HostID) client.Host {
 		vw.addRestrictions(&v, s, h)
 		v.Devices = vw.d.Power.ViewDevices(id, h.Power, now)
 		v.PowerGUID = h.Power.GUID
+		v.Hardware = vw.hardware(s, h)
 		v.Hold = withoutCountdown(recovery.HoldAfterProof(h, v.Hold), r.facts.Stale)
 		v.Watchdog, v.Lease = vw.hostWatchdog(j, h), r.hostLease(h, v.Hold)
 		if h.HasProof() {

@@ -213,10 +213,12 @@ func (r *viewBuilder) summarise(st *client.Status) {
 	failing := r.vw.FailingVMs(r.s)
 	r.facts.TroubledVMs = append(failingViews(failing), r.troubledVMs()...)
 	r.facts.FailingGuests = failingGuestViews(r.s, r.vw.guestInput(), new(r.vw.d.Master.RecoveryConfig()), r.facts.Now)
+	r.facts.FaultyHosts = r.hostsWithFaults()
 	st.Summaries = r.facts.OfCluster(*st, incidents, slices.DeleteFunc(r.hostIDs(), r.untroubled))
 	st.Sentence, st.Healthy = r.facts.Headline(*st), summary.Healthy(*st)
 	addProblem(st, diskFaultSentence(failing))
 	addFailingGuests(st, r.facts)
+	addHardware(st, r.facts)
 }
 
 // untroubled reports whether there is nothing to say about a host.
