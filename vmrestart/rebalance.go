@@ -29,6 +29,8 @@ type BalanceHost struct {
 	PlanHost
 	// OvercommitMiB is the memory that must leave the host before FreeMiB rises above 0.
 	OvercommitMiB uint64
+	// OtherVMsMiB is the memory of its VMs that are not in Balance.VMs.
+	OtherVMsMiB uint64
 	// Measured is set if the fields below are known.
 	Measured bool
 	// MilliCPU is its CPU use, with that of its VMs, in thousandths of one CPU.
@@ -47,6 +49,10 @@ type BalanceVM struct {
 	Fixed, MovedRecently bool
 	// NoFailback means that it is not moved just to be on a preferred host.
 	NoFailback bool
+	// NoSpread means that it is not moved just to spread the VMs evenly.
+	NoSpread bool
+	// ReturnsTo lists the hosts to one of which a Fixed VM is going to migrate back.
+	ReturnsTo []haven.HostID
 	// NoTarget maps hosts on which it could restart, but to which it must not migrate, to the reason.
 	NoTarget map[haven.HostID]string
 }
@@ -68,6 +74,7 @@ const (
 	GoalFailover MoveGoal = "failover"
 	GoalRule     MoveGoal = "rule"
 	GoalLoad     MoveGoal = "load"
+	GoalSpread   MoveGoal = "spread"
 )
 
 // Move is a live migration.
@@ -90,7 +97,8 @@ type Proposal struct {
 
 // Rebalance proposes the fewest moves that make host failures survivable, then those that repair
 // placement rules, then those that relieve overloaded hosts. Among equally few it takes those
-// with the least memory. It moves a VM at most once, is deterministic, and does a bounded amount of work.
+// with the least memory. Last, it spreads the VMs evenly. It moves a VM at most once, is deterministic,
+// and does a bounded amount of work.
 //
 // No single move worsens the failover plan: each failure that was survived still is, and the number
 // of VMs of any priority or above that would find no host does not grow. So the moves can stop anywhere.
@@ -105,12 +113,14 @@ func (b *balancer) propose() Proposal {
 		return Proposal{Remaining: []string{errTooLarge.Error()}}
 	}
 	out := Proposal{Exhaustive: true}
-	for g := range goalCount {
+	for g := range spreadEvenly {
 		s := balanceSearch{balancer: b, goal: g, stepLimit: b.stepsUsed + goalSteps, movesLeft: maxMoves - len(out.Moves)}
 		best, exhaustive := s.run(plan)
 		out.Moves = append(out.Moves, b.commit(g, best)...)
 		plan, out.Exhaustive = best.plan, out.Exhaustive && exhaustive
 	}
+	spread, plan := newSpreader(b).run(plan, maxMoves-len(out.Moves))
+	out.Moves = append(out.Moves, spread...)
 	out.Remaining = b.remainingProblems(plan)
 	return out
 }
@@ -137,6 +147,11 @@ func (c Balance) CheckMove(m Move) error {
 	switch {
 	case m.Goal == GoalLoad:
 		g = relieveLoad
+	case m.Goal == GoalSpread:
+		g = spreadEvenly
+		if err := newSpreader(b).check(v, to); err != nil {
+			return err
+		}
 	case m.Goal == GoalRule && b.totalDeficit(strictRules, failoverPlan{}).count <= b.unavoidableViolations(true):
 		g = preferredRules // No strict rule is left to repair, and only that justifies a busy target.
 	}

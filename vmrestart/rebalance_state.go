@@ -17,7 +17,8 @@ const (
 	strictRules
 	preferredRules
 	relieveLoad
-	goalCount // their number
+	spreadEvenly // It has a search of its own; see spreader.
+	goalCount    // their number
 )
 
 // balancer is a model of the cluster in which migrations can be tried and undone. It refers
@@ -111,7 +112,7 @@ func (b *balancer) accepts(g goal, v, h int) bool {
 		return false
 	case b.p.shortage(v, h, nil) > 0:
 		return false
-	case g == relieveLoad && !host.Measured, b.vms[v].NoTarget[host.ID] != "":
+	case g >= relieveLoad && !host.Measured, b.vms[v].NoTarget[host.ID] != "":
 		return false
 	}
 	return g <= strictRules || !b.tooBusy(v, h)

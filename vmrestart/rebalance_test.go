@@ -53,7 +53,7 @@ func TestRebalance(t *testing.T) {
 		want   string // the start of the moves and the remaining problems
 	}{
 		{"empty", func() Balance { return Balance{} }, same, "[]"},
-		{"uneven but fine", roomy, same, "[]"},
+		{"fine", roomy, same, "[]"},
 		{"fragmented", fragmented, same, "b1>c (if a failed, a1 would find no host) []"},
 		{"fixed VM", fragmented, func(c *Balance) { c.VMs[1].Fixed = true }, "c1>b"},
 		{"target lacks a network", fragmented, func(c *Balance) { c.VMs[1].NoTarget = map[haven.HostID]string{"c": "no link"} }, "c1>b"},
@@ -80,6 +80,9 @@ func TestRebalance(t *testing.T) {
 	} {
 		c, got := tc.base(), ""
 		tc.change(&c)
+		for v := range c.VMs {
+			c.VMs[v].NoSpread = true // TestSpread has that goal.
+		}
 		p := Rebalance(c)
 		for _, m := range p.Moves {
 			got = fmt.Sprintf("%s%s>%s (%s) ", got, m.VM, m.To, m.Why)

@@ -21,7 +21,8 @@ func (a *app) rebalance() *cobra.Command {
 		Use: "rebalance", Short: "Propose or make migrations that improve VM placement", Args: cobra.NoArgs,
 		Long: `Propose the fewest live migrations that make every host failure survivable,
 then those that repair placement rules, then those that relieve a host that has
-been overloaded for ten minutes. No migration makes the failover plan worse.
+been overloaded for ten minutes, and last those that spread the VMs evenly over
+the hosts' memory. No migration makes the failover plan worse.
 
 Nothing moves without --apply, unless migration.rebalance is auto. The master
 makes one migration at a time, and checks each again just before it begins.`,

@@ -33,6 +33,8 @@ type MigrationRequest struct {
 	Reason string    `json:"reason,omitempty"`
 	// CutOff is set with MoveNetwork if the guest's traffic shows the loss, and not the host's link.
 	CutOff bool `json:"cut_off,omitempty" level:"8"`
+	// ForLoad is set with MoveRebalance if the migration relieves an overloaded host.
+	ForLoad bool `json:"for_load,omitempty" level:"8"`
 }
 
 // Same reports whether two values describe the same request.

@@ -306,6 +306,8 @@ func verificationHistory() (all []happened) {
 	resume := order(vm1, 7, "b", "b1", not("b", "b1"), not("c", "c1"))
 	resume.Resumes = true
 	cmds = with(cmds, StartVM{VM: vm1, Epoch: 6, By: "op", At: stamp}, resume, report(vm1, 7, "b", "b1", haven.OrderStarted))
+	cmds = with(cmds, SetMaintenance{Host: "c", By: "op", At: stamp})
+	cmds = with(cmds, migrated(4, 7, "b", "c", MigrationRequest{Cause: MoveRebalance, Since: stamp, ForLoad: true})...)
 	for i, c := range cmds {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
 	}

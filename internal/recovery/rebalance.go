@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
 )
 
 // A rebalance, also called a run, is a series of migrations that evens out the hosts' load. Planning it takes too
@@ -58,7 +59,8 @@ func (mg *migrator) rebalanceRequest(s *ledger.State, vm *ledger.VM) (moveReques
 	if !isNext || !approved(r, mg.in) || CheckRebalanceAllowed(s) != nil {
 		return moveRequest{}, false
 	}
-	return moveRequest{Cause: ledger.MoveRebalance, Since: r.At, By: r.By, Reason: "rebalance: " + next.Why, to: next.To}, true
+	forLoad := vmrestart.MoveGoal(next.Goal) == vmrestart.GoalLoad
+	return moveRequest{Cause: ledger.MoveRebalance, Since: r.At, By: r.By, Reason: "rebalance: " + next.Why, ForLoad: forLoad, to: next.To}, true
 }
 
 // RebalanceClock holds the timers for rebalancing. Each new master starts with the zero value.

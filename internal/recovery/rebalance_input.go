@@ -24,8 +24,18 @@ const (
 // o must have been built from the same s and in.
 func (o PlanningInput) Balance(s *ledger.State, in Input, cfg Config, failures int) vmrestart.Balance {
 	b := vmrestart.Balance{Limits: o.Limits, Failures: failures}
+	hostOf := make(map[haven.VMID]haven.HostID, len(o.VMs))
+	for _, want := range o.VMs {
+		hostOf[want.ID] = want.Last
+	}
 	for _, h := range o.Hosts {
-		b.Hosts = append(b.Hosts, balanceHost(h, in.Hosts[h.ID], cfg))
+		host := balanceHost(h, in.Hosts[h.ID], cfg)
+		for _, info := range in.Hosts[h.ID].LastInventory().VMs {
+			if info.State.Present() && hostOf[info.ID] != h.ID {
+				host.OtherVMsMiB += info.MemoryMiB + cfg.OverheadMiB
+			}
+		}
+		b.Hosts = append(b.Hosts, host)
 	}
 	lacking, cutOffHosts := hostsLacking(in), findCutOffHosts(s, &in)
 	for _, want := range o.VMs {
@@ -43,7 +53,11 @@ func (o PlanningInput) Balance(s *ledger.State, in Input, cfg Config, failures i
 		}
 		if last := vm.Migration; last != nil {
 			v.MovedRecently = in.Now.Sub(last.BegunAt) < RebalanceCooldown
+			// A VM that was moved for load may be idle now. Spreading it again would undo that until the next peak.
+			rebalancedHere := last.Request.Cause == ledger.MoveRebalance && last.Result == ledger.MoveDone && last.To == vm.Owner
+			v.NoSpread = rebalancedHere && (v.MovedRecently || last.Request.ForLoad)
 		}
+		v.ReturnsTo = returnHosts(s, cfg, vm)
 		if u := in.Hosts[vm.Owner].Usage; u != nil {
 			v.MilliCPU = u.VMs[vm.ID]
 		}
@@ -65,15 +79,24 @@ func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
 		return false
 	case vm.InAnyMigration() || vm.MoveRequest != nil: // Another migration is in progress or requested.
 		return false
-	case vm.ReturnTo != nil && s.Hosts[vm.ReturnTo.Host] != nil: // It is to return after planned work.
-		return false
-	case RebalanceFailed(s, vm, in.Now):
-		return false
-	case len(failbackHosts(s, vm, cfg)) > 0: // A failback comes first, until it has used all its attempts.
-		givenUp, _ := failbackHistory(vm)
-		return givenUp
 	}
-	return true
+	return len(returnHosts(s, cfg, vm)) == 0 && !RebalanceFailed(s, vm, in.Now)
+}
+
+// returnHosts returns the hosts to one of which a VM is to return after planned work, or in a failback that has
+// attempts left.
+func returnHosts(s *ledger.State, cfg Config, vm *ledger.VM) []haven.HostID {
+	if vm.ReturnTo != nil && s.Hosts[vm.ReturnTo.Host] != nil {
+		return []haven.HostID{vm.ReturnTo.Host}
+	}
+	hosts := failbackHosts(s, vm, cfg)
+	if len(hosts) == 0 {
+		return nil
+	}
+	if givenUp, _ := failbackHistory(vm); givenUp {
+		return nil
+	}
+	return hosts
 }
 
 // RebalanceFailed reports whether a VM is left out because a rebalance has just failed to migrate it.

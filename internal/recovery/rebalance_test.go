@@ -136,3 +136,27 @@ func TestRestoreStopsRebalance(t *testing.T) {
 		t.Errorf("got %+v, %v", s.Rebalance, err)
 	}
 }
+
+func TestSpreadLeavesWhatARebalanceHasPlaced(t *testing.T) {
+	checkOnlyUnchanged(t, func(p *quietPair, change func()) bool {
+		request := ledger.MigrationRequest{Cause: ledger.MoveRebalance}
+		p.vm.Migration = &ledger.Migration{From: "b", To: "a", Request: request, Result: ledger.MoveDone, BegunAt: p.in.Now.Add(-RebalanceCooldown)}
+		change()
+		return !NewPlanningInput(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1).VMs[0].NoSpread
+	}, map[string]func(*quietPair){
+		"it was moved for load": func(p *quietPair) { p.vm.Migration.Request.ForLoad = true },
+		"it was moved just now": func(p *quietPair) { p.vm.Migration.BegunAt = p.in.Now },
+	})
+}
+
+func TestBalanceHasUnprotectedVMsAndPendingReturns(t *testing.T) {
+	p := newQuietPair()
+	p.vm.ReturnTo = &ledger.Departure{Host: "b"}
+	view := p.in.Hosts["a"]
+	view.RawInventory.VMs = append(view.RawInventory.VMs, haven.VMInfo{ID: "other", State: haven.VMRunning, MemoryMiB: 30})
+	p.in.Hosts["a"] = view
+	b := NewPlanningInput(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1)
+	if vm := b.VMs[0]; b.Hosts[0].OtherVMsMiB != 30 || !vm.Fixed || len(vm.ReturnsTo) != 1 || vm.ReturnsTo[0] != "b" {
+		t.Errorf("got %+v", b)
+	}
+}

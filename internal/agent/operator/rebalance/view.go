@@ -55,6 +55,7 @@ func (p *proposal) sentence() string {
 			vmrestart.GoalFailover: "make room for a failover",
 			vmrestart.GoalRule:     "repair placement rules",
 			vmrestart.GoalLoad:     "relieve an overloaded host",
+			vmrestart.GoalSpread:   "spread the VMs more evenly",
 		}[vmrestart.MoveGoal(m.Goal)])
 	}
 	switch {
