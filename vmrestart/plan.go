@@ -63,6 +63,8 @@ type PlanVM struct {
 	Lacks map[haven.HostID]string
 	// Checked, when it is not nil, lists the only hosts that are known to be able to start it.
 	Checked []haven.HostID
+	// Explain, when it is not nil, lists the only hosts that Placement.Why names if the VM gets none.
+	Explain []haven.HostID
 	// Notes are for operators, and do not affect the plan.
 	Notes []string
 }

@@ -3,6 +3,7 @@ package vmrestart
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/haven-ha/haven"
@@ -29,11 +30,16 @@ func (p *planner) shortReason(v, h, obstacle int) string {
 		return clip(why)
 	}
 	for g := range h {
-		if p.obstacle(v, g) == obstacle && p.reason(v, g, obstacle) == why {
+		if p.explains(v, g) && p.obstacle(v, g) == obstacle && p.reason(v, g, obstacle) == why {
 			return "same as " + string(p.hosts[g].ID)
 		}
 	}
 	return plain.Abbreviate(why, fixLength)
+}
+
+// explains reports whether the reasons why a VM got no host include that of host h.
+func (p *planner) explains(v, h int) bool {
+	return p.vms[v].Explain == nil || slices.Contains(p.vms[v].Explain, p.hosts[h].ID)
 }
 
 // unplaced returns the placement of a VM that got no host, with the reasons.
@@ -41,20 +47,23 @@ func (p *planner) unplaced(v int) Placement {
 	if p.omitReasons {
 		return Placement{}
 	}
-	worst := noObstacle
+	worst, more := noObstacle, 0
 	var why []string
 	var others [startLimitReached + 1]int
 	for h := range p.hosts {
 		o := p.obstacle(v, h)
 		worst = max(worst, o)
-		if len(why) == maxReasons {
+		switch {
+		case !p.explains(v, h):
+		case len(why) == maxReasons:
 			others[o]++
-			continue
+			more++
+		default:
+			why = append(why, string(p.hosts[h].ID)+": "+p.shortReason(v, h, o))
 		}
-		why = append(why, string(p.hosts[h].ID)+": "+p.shortReason(v, h, o))
 	}
 	a := Placement{VM: p.vms[v].ID, Why: cmp.Or(strings.Join(why, "; "), "no host is available")}
-	if more := len(p.hosts) - maxReasons; more > 0 {
+	if more > 0 {
 		a.Why += "; and " + plain.Count(more, "more host")
 		sep := ": "
 		for o, name := range [...]string{hostRefusesVMs: "refuse", requirementUnmet: "lack something", strictRuleForbids: "against a strict rule", notEnoughRoom: "without room", startLimitReached: "busy with starts"} {

@@ -67,7 +67,7 @@ func TestMasterAdmitsOrRefusesVMStarts(t *testing.T) {
 		ledger.OpenIncident{ID: "i1", Host: host.Host, Boot: host.Boot, Verdict: haven.VerdictFailed, Entry: incident},
 		ledger.ProveDead{ID: "i1", Proof: haven.Proof{Kind: haven.ProofOperator, Host: host.Host, Boot: host.Boot, By: "op", At: time.Now()}, Entry: incident},
 	)
-	err = a.master.Server.AdmitStart(t.Context(), db, "db", func() error { return errors.New("it was admitted") })
+	err = a.master.Server.AdmitStart(t.Context(), db, "db", "", func() error { return errors.New("it was admitted") })
 	if want := "cannot start db: there would be no room for web, which is waiting to start"; !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("haven vm start: %v, want %s", err, want)
 	}

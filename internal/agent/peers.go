@@ -65,6 +65,7 @@ func (a *Agent) serveMastersCalls() {
 	p.FinishMigration.Serve = a.vms.Migrations.ServeFinishMigration
 	p.RestoreHistory.Serve = a.vms.Migrations.ServeRestoreHistory
 	p.ShutDown.Serve = a.vms.Responses.ServeShutDown
+	p.Reboot.Serve = a.vms.Responses.ServeReboot
 	p.StartDefined.Serve = a.vms.Stopped.ServeStart
 	p.StoppedHistory.Serve = a.vms.Stopped.ServeHistory
 	p.ReceiveStopped.Serve = a.vms.Stopped.ServeReceive

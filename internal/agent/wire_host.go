@@ -28,9 +28,10 @@ func (a *Agent) newVMs() *vms.Parts {
 		Peers: a.peers, Tasks: &a.taskGoroutines, Throttle: a.logThrottle,
 		Capabilities: a.inventory, Consensus: a.consensus, DiskProbe: a.detect.DiskProbe, Heartbeats: a.heartbeat,
 		Hosts: a.members, Notices: a.notices, SelfCheck: a.detect.SelfCheck,
-		Leaving:    func() haven.LeaveReason { return a.report.Leaving() },
-		Registered: func() bool { return a.report.Registered() },
-		ReportSoon: func() { a.report.ReportSoon() },
+		Leaving:      func() haven.LeaveReason { return a.report.Leaving() },
+		Registered:   func() bool { return a.report.Registered() },
+		ReportSoon:   func() { a.report.ReportSoon() },
+		ExpectReboot: func(id haven.VMID) { a.guestwatch.ExpectReboot(id) },
 		Owners: func(ctx context.Context, q peer.OwnersRequest) (peer.Owners, error) {
 			master, known := a.consensus.Master()
 			if !known {

@@ -15,7 +15,7 @@ import (
 // destructiveCommand reports whether a command stops VMs or hosts, ends their protection, or cannot be undone.
 func destructiveCommand(c *cobra.Command) bool {
 	names := []string{
-		"confirm", "delete", "disarm", "discard", "off", "release", "release-locks", "remove", "reset", "restore",
+		"confirm", "delete", "disarm", "discard", "off", "reboot", "release", "release-locks", "remove", "reset", "restore",
 		"revoke", "roll", "rollback", "shutdown", "skip", "trust-bmc", "uninvite", "unprotect", "unset",
 	}
 	return slices.Contains(names, c.Name()) || c.CommandPath() == "haven nfs fence"

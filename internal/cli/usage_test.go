@@ -102,7 +102,9 @@ func TestUsageErrors(t *testing.T) {
 		"maintenance off KVM_03":               `did you mean "kvm-03"?`,
 		"vm set":                               "missing VM and FIELD=VALUE; usage: haven vm set VM FIELD=VALUE…",
 		"store check":                          "missing NAME or PATH",
-		"vm migrate a b c":                     `unexpected argument "c"; usage: haven vm migrate VM [HOST]`,
+		"vm show a b":                          `unexpected argument "b"; usage: haven vm show VM`,
+		"vm migrate":                           "missing VM; usage: haven vm migrate VM… [HOST]",
+		"vms web --host h1":                    "either a VM or --host",
 		"vm migrate a --cancel --wait":         "--cancel and --wait cannot be used together",
 	} {
 		wantUsageError(t, want, strings.Fields(line)...)
@@ -134,7 +136,8 @@ func TestVersionFlag(t *testing.T) {
 
 func TestNamesOnACommandLine(t *testing.T) {
 	for line, want := range map[string]string{
-		"vm migrate web h1":    "[{VM web} {host h1}]",
+		"vm migrate web db h1": "[{VM web} {VM db}]",
+		"vms --host h1":        "[{host h1}]",
 		"vm set web a=b":       "[{VM web}]",
 		"vm retry a b":         "[{VM a} {VM b}]",
 		"doctor h1 h2":         "[{host h1} {host h2}]",

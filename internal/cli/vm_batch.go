@@ -24,7 +24,7 @@ const (
 	busyWait = 2 * time.Minute
 )
 
-// vmBatch starts or shuts down the VMs of one command line. The failure of one does not stop the others.
+// vmBatch starts, reboots, shuts down or migrates the VMs of one command line. The failure of one does not stop the others.
 type vmBatch struct {
 	*actFlags
 	verb string // for messages
@@ -63,7 +63,7 @@ func (b *vmBatch) lookUp(ctx context.Context, names []string) error {
 		found, err := b.fetchVM(ctx, name)
 		if err != nil {
 			if len(names) > 1 {
-				b.a.warnf("no VM was asked to %s", b.verb)
+				b.a.warnf("no VM was asked to do anything")
 			}
 			return err
 		}
@@ -171,8 +171,11 @@ func followHint(name string, waits bool) string {
 }
 
 // completeSeveralVMs offers the VMs for every argument.
-func completeSeveralVMs(to *target) cobra.CompletionFunc {
+func completeSeveralVMs(to *target) cobra.CompletionFunc { return completeEveryTime(completeVMs(to)) }
+
+// completeEveryTime makes the completion of a first argument work wherever it is asked for.
+func completeEveryTime(first cobra.CompletionFunc) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, word string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		return completeVMs(to)(cmd, nil, word)
+		return first(cmd, nil, word)
 	}
 }

@@ -1,33 +1,39 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"net/url"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 func (a *app) vmMigrate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "migrate VM [HOST]", Short: "Move a VM to another host, live if it runs", Args: cobra.RangeArgs(1, 2),
+		Use: "migrate VM… [HOST]", Short: "Move VMs to another host, live if they run", Args: cobra.MinimumNArgs(1),
 		Long: `Live-migrate a VM to HOST, or to the best host if none is given, within the VM's
 policy. Follow the progress with --wait or 'haven vms VM', and stop the
 migration with --cancel. If the guest has steady traffic, --wait also waits
 until that reaches it on the new host, and fails if it does not.
 
 A migration that cannot be carried out now is refused, with the reason. With
---when-possible it is accepted and waits. Use that for each VM of a strict
-keep-together group: they migrate once you have requested it for all of them.
+--when-possible it is accepted and waits; 'haven vms' shows that, and --cancel
+withdraws it. Use --when-possible for the VMs of a strict keep-together group:
+they migrate once you have requested it for all of them.
 
 A VM that is shut off moves at once, with its UEFI and TPM state and its
-snapshots, and stays off.`,
-		Example: "  haven vm migrate web-1\n  haven vm migrate web-1 kvm-02 --reason \"a quieter host\"\n  haven vm migrate web-1 --cancel",
+snapshots, and stays off.
+
+With several VMs, a mistyped name changes nothing. If one VM is refused, the
+others go on, and the command fails at the end. If the last name is that of both
+a host and a VM, it means the host; give the VM's UUID instead.`,
+		Example: "  haven vm migrate web-1\n  haven vm migrate web-1 kvm-02 --reason \"a quieter host\"\n  haven vm migrate web-1 web-2 kvm-02 --wait\n  haven vm migrate web-1 --cancel",
 	}
 	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cancel := cmd.Flags().Bool("cancel", false, "cancel the migration and leave the VM where it is")
@@ -35,47 +41,72 @@ snapshots, and stays off.`,
 	later := cmd.Flags().Bool("when-possible", false, "if it cannot migrate now, migrate it once it can")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "wait")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "when-possible")
-	cmd.ValidArgsFunction = completeVMs(f.target)
+	cmd.ValidArgsFunction = a.completeVMsAndHost(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		act, done := client.Act{Cancel: *cancel, WhenPossible: *later}, fmt.Sprintf("%s will migrate; follow that with 'haven vms %s'.", args[0], args[0])
-		if len(args) > 1 {
-			host, err := hostArg(args[1])
-			if err != nil {
-				return err
-			}
-			if *cancel {
-				return usagef("--cancel takes no host")
-			}
-			act.To = host
-		}
-		if *later {
-			done = fmt.Sprintf("%s will migrate as soon as it can; follow that with 'haven vms %s'.", args[0], args[0])
-		}
+		ctx, b := cmd.Context(), newVMBatch(cmd, f, "migrate")
 		if *cancel {
-			done = "The migration of " + args[0] + " is cancelled."
+			b.verb = "cancel the migration of"
 		}
-		vm, err := f.fetchVM(cmd.Context(), args[0])
-		if err != nil && *wait { // Otherwise the request itself reports what is wrong.
+		act := client.Act{Cancel: *cancel, WhenPossible: *later}
+		args, err := b.splitMigrateArgs(ctx, args, &act)
+		if err != nil {
 			return err
 		}
-		if err == nil && isOff(vm.VM) && !*cancel {
-			done, *wait = args[0]+" is shut off, so it moves without being started.", true
-		}
-		var last time.Time
-		if vm.Migration != nil {
-			last = vm.Migration.BegunAt
-		}
-		if err := f.postAction(cmd.Context(), "/v1/vms/"+url.PathEscape(args[0])+"/migrate", act, done); err != nil || !*wait {
+		if err := b.lookUp(ctx, args); err != nil {
 			return err
 		}
-		return a.waitMoved(cmd.Context(), f.target, args[0], last)
+		b.request(ctx, "migrate", act, func(j *vmJob) string { return migrateText(j, act) })
+		for _, j := range b.jobs {
+			movesAtOnce := isOff(j.vm) && !*cancel
+			if j.err == nil && ctx.Err() == nil && (*wait || movesAtOnce) {
+				b.recordError(j, a.waitMoved(ctx, f.target, j.name, j.vm.Migration))
+			}
+		}
+		return b.result(ctx)
 	}
 	return a.limitWait(cmd)
 }
 
-// waitMoved prints the progress of a VM's migration until it ends. last is when the VM's previous
-// migration began.
-func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.Time) error {
+// splitMigrateArgs returns the VMs of a command line, and puts its host into act.
+func (b *vmBatch) splitMigrateArgs(ctx context.Context, args []string, act *client.Act) (vms []string, err error) {
+	last, err := b.classifyLast(ctx, args)
+	switch {
+	case err != nil:
+		return nil, err
+	case !last.isHost, act.Cancel && last.isVM:
+		return args, nil
+	case act.Cancel:
+		return nil, usagef("--cancel takes no host")
+	case last.isVM:
+		b.a.warnf("%s is both a VM and a host, and is taken as the host; for the VM, give its UUID", last.name)
+	}
+	act.To = haven.HostID(last.name)
+	return args[:len(args)-1], nil
+}
+
+// migrateText says what follows from a request that was accepted.
+func migrateText(j *vmJob, act client.Act) string {
+	underWay := j.vm.Migration != nil && j.vm.Migration.Result == ""
+	switch {
+	case act.Cancel && !underWay && !j.vm.ToMove && j.vm.Failback == "":
+		return "No migration of " + j.name + " was requested or under way."
+	case act.Cancel:
+		return "The migration of " + j.name + " is cancelled."
+	case isOff(j.vm):
+		return j.name + " is shut off, so it moves without being started."
+	case act.WhenPossible:
+		return j.name + " will migrate as soon as it can" + followHint(j.name, false)
+	}
+	return j.name + " will migrate" + followHint(j.name, false)
+}
+
+// waitMoved prints the progress of a VM's migration until it ends. previous is the VM's
+// latest migration before the request, or nil.
+func (a *app) waitMoved(ctx context.Context, to *target, name string, previous *client.Migration) error {
+	var last time.Time
+	if previous != nil {
+		last = previous.BegunAt
+	}
 	told := ""
 	for {
 		vm, err := to.fetchVM(ctx, name)
@@ -144,6 +175,19 @@ func (t *target) fetchVM(ctx context.Context, name string) (vm client.VMDetail, 
 		return vm, err
 	}
 	return decode[client.VMDetail](doc)
+}
+
+// pendingMoveText describes a migration that was requested and has not begun.
+func pendingMoveText(vm client.VM) string {
+	m := vm.PendingMove
+	if m == nil {
+		return ""
+	}
+	text := fmt.Sprintf("waits to migrate to %s, as %s asked", cmp.Or(string(m.To), "another host"), m.By)
+	if m.Why != "" {
+		text += ": " + m.Why
+	}
+	return fmt.Sprintf("%s. To withdraw that, run: haven vm migrate %s --cancel", text, plain.ShellQuote(vm.Name))
 }
 
 // migrationUnderWay describes a migration that has not ended.

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -30,15 +32,25 @@ GUEST says whether a guest works, as far as its host can see. The column is
 left out if that is unknown for all. For one VM, --wide says why it is unknown.
 
 Without a master, it shows what this host last knew of the protected VMs.`,
-		Example: "  haven vms\n  haven vms --wide\n  haven vms web-1",
+		Example: "  haven vms\n  haven vms --wide\n  haven vms web-1\n  haven vms --host kvm-02",
 	}
 	to := a.addTargetFlags(cmd)
 	verbose := cmd.Flags().BoolP("verbose", "v", false, "for a VM that cannot start, also show its last attempt and what each host lacks")
+	host := cmd.Flags().String("host", "", "list only the VMs of this `host`")
+	must(cmd.RegisterFlagCompletionFunc("host", a.completeHosts(to)))
 	cmd.ValidArgsFunction = completeVMs(to)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var is func(client.VM) bool
 		path := "/v1/vms"
-		if len(args) > 0 {
+		switch byHost := cmd.Flags().Changed("host"); {
+		case byHost && len(args) > 0:
+			return usagef("give either a VM or --host")
+		case byHost:
+			if err := to.requireHost(cmd.Context(), *host); err != nil {
+				return err
+			}
+			path += "?host=" + url.QueryEscape(*host)
+		case len(args) > 0:
 			path += "?" + url.Values{"name": {args[0]}, "check": {args[0]}}.Encode()
 			is = func(v client.VM) bool {
 				return v.Name == args[0] || (v.Domain != "" && v.Domain == args[0]) || strings.EqualFold(string(v.VM), args[0])
@@ -55,6 +67,18 @@ Without a master, it shows what this host last knew of the protected VMs.`,
 		}, func(v client.VM) { a.showVM(withoutRepeats(v)) })
 	}
 	return cmd
+}
+
+// requireHost returns an error, with a suggestion, unless the cluster has a host of this name.
+func (t *target) requireHost(ctx context.Context, name string) error {
+	if _, err := hostArg(name); err != nil {
+		return err
+	}
+	_, found, err := t.fetchHost(ctx, name)
+	if err == nil && !found {
+		return notFound("host", name, t.names(ctx, "host"))
+	}
+	return err
 }
 
 // withoutRepeats clears the other explanations of a VM that cannot start, because its hold gives the cause and the
@@ -76,7 +100,11 @@ func (a *app) showVMs(vms []client.VM) {
 		head = append(head, "GUEST")
 	}
 	t := newTable(head...)
+	shared := sharedWarnings(vms)
 	for _, v := range vms {
+		if shared[warningKey(v)] != nil {
+			v.Readiness = nil
+		}
 		epoch := ""
 		if v.Protected {
 			epoch = fmt.Sprint(v.Epoch)
@@ -91,6 +119,50 @@ func (a *app) showVMs(vms []client.VM) {
 		t.row(cells, a.vmNotes(v)...)
 	}
 	a.printTable(t)
+	for _, key := range slices.Sorted(maps.Keys(shared)) {
+		a.printf("\n")
+		a.printWrapped("", sharedWarningText(shared[key]))
+	}
+}
+
+// warningKey is equal for VMs that would not be restarted for the same cause, also on different hosts. It is empty
+// for a VM without that warning, and for all VMs of an older master.
+func warningKey(v client.VM) string {
+	if failoverWarning(v) == "" || v.Readiness.Problem == nil {
+		return ""
+	}
+	return v.Readiness.Problem.Detail
+}
+
+// sharedWarnings returns the VMs by their warningKey, for the keys that several have.
+func sharedWarnings(vms []client.VM) map[string][]client.VM {
+	shared := map[string][]client.VM{}
+	for _, v := range vms {
+		key := warningKey(v)
+		shared[key] = append(shared[key], v)
+	}
+	maps.DeleteFunc(shared, func(key string, all []client.VM) bool { return key == "" || len(all) == 1 })
+	return shared
+}
+
+func sharedWarningText(vms []client.VM) string {
+	problem := client.ReadinessProblem{Detail: warningKey(vms[0])}
+	var names []string
+	for _, v := range vms {
+		names = append(names, v.Name)
+		problem.Hosts = append(problem.Hosts, v.Readiness.Problem.Hosts...)
+	}
+	slices.Sort(problem.Hosts)
+	problem.Hosts = slices.Compact(problem.Hosts)
+	return fmt.Sprintf("Failover is not ready for %s: %s", plain.JoinAtMost(names, 5), problem.Text())
+}
+
+// failoverWarning says why a VM would not be restarted, unless its own problems say that already.
+func failoverWarning(v client.VM) string {
+	if r := v.Readiness; r != nil && r.Hang == haven.No && v.Failover != client.FailoverBlocked {
+		return r.Text
+	}
+	return ""
 }
 
 // protectedBy returns "yes", "no", "ending", or the cloud manager that Haven would ask to recover the VM.
@@ -192,10 +264,7 @@ func storageNote(v client.VM) string {
 
 func (a *app) vmNotes(v client.VM) []string {
 	notes := []string{v.Why, labelled("held", a.holdText(v.Hold, v.HoldText)), plain.Capital(v.Adapted), labelled("failback", v.Failback), v.FirmwareWarning, v.CrashesText}
-	notes = append(notes, storageNote(v), networkNote(v), guestNote(v))
-	if r := v.Readiness; r != nil && r.Hang == haven.No && v.Failover != client.FailoverBlocked {
-		notes = append(notes, labelled("failover", r.Text))
-	}
+	notes = append(notes, storageNote(v), networkNote(v), guestNote(v), labelled("failover", failoverWarning(v)))
 	if len(v.FailoverProblems) == 0 {
 		notes = append(notes, labelled("only on its host", obstacles(v)))
 	}
@@ -206,6 +275,7 @@ func (a *app) vmNotes(v client.VM) []string {
 	if m := v.Migration; m != nil && m.WaitsFor != "" {
 		notes = append(notes, migrationUnderWay(m))
 	}
+	notes = append(notes, pendingMoveText(v))
 	if v.Incident != "" {
 		notes = append(notes, fmt.Sprintf("incident: 'haven explain %s'", v.Incident))
 	}
@@ -290,7 +360,9 @@ func (a *app) showVMFields(v client.VM) {
 	if v.Failback != "" {
 		a.printField("Failback", v.Failback)
 	}
-	if m := v.Migration; m != nil && (m.Result != "moved" || m.To == v.Owner) { // Otherwise it has failed over since.
+	if v.PendingMove != nil {
+		a.printField("Migration", pendingMoveText(v))
+	} else if m := v.Migration; m != nil && (m.Result != "moved" || m.To == v.Owner) { // Otherwise it has failed over since.
 		a.printField("Migration", migrationText(v.Migration))
 	}
 	if v.Verification != nil {

@@ -15,6 +15,11 @@ type ErrorCause struct {
 	Value string `json:"value,omitempty"`
 }
 
+// Forceable returns a cause that the request's field force gets past.
+func Forceable(text, advice string) ErrorCause {
+	return ErrorCause{Text: text, Advice: advice, Fields: []string{"force"}}
+}
+
 // Err returns an error with this cause. Its text is Text followed by suffix, which has the advice for the command line.
 func (c ErrorCause) Err(suffix string) error { return WithCauses(errors.New(c.Text+suffix), c) }
 

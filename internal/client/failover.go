@@ -34,4 +34,6 @@ type VMReadiness struct {
 	PowerLoss haven.Tri `json:"power_loss"`
 	// Text is the answer in a few words, with the most serious problem.
 	Text string `json:"text"`
+	// Problem is that problem, without its fix, if Hang is no.
+	Problem *ReadinessProblem `json:"problem,omitempty"`
 }

@@ -52,7 +52,8 @@ func PrepareAdmission(s *ledger.State, in Input, cfg Config, c ledger.Claim) Adm
 
 // PrepareAdmissionOfStopped prepares the admission check of "haven vm start". If the VM is not stopped or is already
 // being started, the check passes: the ledger rejects such a request with a more useful error.
-func PrepareAdmissionOfStopped(s *ledger.State, in Input, cfg Config, id haven.VMID) Admission {
+// on is the host that the operator has named, if any.
+func PrepareAdmissionOfStopped(s *ledger.State, in Input, cfg Config, id haven.VMID, on haven.HostID) Admission {
 	vm := s.VMs[id]
 	if !vm.IsStopped() || s.ClaimOn(id).Host != "" {
 		return Admission{}
@@ -60,6 +61,9 @@ func PrepareAdmissionOfStopped(s *ledger.State, in Input, cfg Config, id haven.V
 	before := inputWithStarts(s, in, cfg)
 	want := PlanVMFor(s, vm, cfg)
 	want.Lacks = unmetBy(vm, hostsLacking(in), in)
+	if on != "" { // The host is only preferred, because the VM must still be able to fail over.
+		want.Preferred = []haven.HostID{on}
+	}
 	after := pendingInput{before.PlanningInput, append(slices.Clone(before.waiting), want)}
 	after.Hosts = Candidates(withStartRequest(s, vm), in, cfg)
 	return Admission{vm: id, before: before, after: after}

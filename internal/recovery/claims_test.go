@@ -176,10 +176,10 @@ func TestAdmissionCountsAStrandedVMOnce(t *testing.T) {
 		}
 	}
 	const noRoom = "there would be no room for web if b failed (restart.host_failures is 1)"
-	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 1), w.cfg, w.web.ID), Shortage{})
-	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{"b", noRoom})
+	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 1), w.cfg, w.web.ID, ""), Shortage{})
+	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID, ""), Shortage{"b", noRoom})
 	check(PrepareAdmission(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{})
 	w.mustApply(t, ledger.StartVM{VM: w.web.ID, Epoch: w.web.Epoch, By: "op", At: w.now})
-	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{})
+	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID, ""), Shortage{})
 	check(PrepareAdmission(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{"c", noRoom})
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/vmrestart"
 )
 
 // These checks tell whether an operator's request can be carried out now. They use the
@@ -104,8 +103,8 @@ func CheckEvacuation(s *ledger.State, in Input, cfg Config, host haven.HostID) e
 	return mustWait{errors.New(strings.Join(stuck, "; "))}
 }
 
-// CheckStart returns why a stopped VM would not be started now.
-func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
+// CheckStart returns why a stopped VM would not be started now: on a host, or on any host if none is given.
+func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM, on haven.HostID) error {
 	if s.Disarm != nil {
 		return errDisarmed(s)
 	}
@@ -115,6 +114,11 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	if err := checkDisksFree(s, in, cfg, vm); err != nil {
 		return err
 	}
+	return CheckStartFits(s, in, cfg, vm, on)
+}
+
+// CheckStartFits is the part of CheckStart that concerns the new host. It also takes a VM that waits for a start.
+func CheckStartFits(s *ledger.State, in Input, cfg Config, vm *ledger.VM, on haven.HostID) error {
 	requested := *vm
 	requested.StartRequested = s.Level >= ledger.RecordedLevel
 	want := PlanVMFor(s, &requested, cfg)
@@ -122,10 +126,7 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	placement := dryRun(s, in, cfg).placement
 	placement.allowLackingHostsAsLastChoice(vm, &want)
 	placement.avoidFaultyStorage(vm, &want)
-	if p := vmrestart.Plan([]vmrestart.PlanVM{want}, Candidates(withStartRequest(s, vm), in, cfg), cfg.Limits)[0]; p.Host == "" && p.Hold != "" {
-		return errors.New(p.Why)
-	}
-	return nil
+	return checkPlacement(want, on, Candidates(withStartRequest(s, vm), in, cfg), &cfg)
 }
 
 // CheckRetry returns why a retry would not lead to a start attempt now.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
@@ -107,14 +108,14 @@ func CaughtUp(vm *ledger.VM, inv haven.Inventory) bool {
 }
 
 // StartingOn returns the host on which the start of a VM is in progress, or "". Until an operator's
-// start is placed, that is the VM's own host.
+// start is placed, that is the host that it names, or the VM's own.
 func StartingOn(s *ledger.State, id haven.VMID) haven.HostID {
 	switch vm := s.VMs[id]; {
 	case vm == nil:
 	case vm.Phase == ledger.PhaseOrdered:
 		return vm.Owner
 	case vm.Phase == ledger.PhaseFreed && vm.Freed.By == ledger.FreedByOperator && vm.Hold.Reason == "":
-		return vm.Owner
+		return cmp.Or(vm.Freed.StartOn, vm.Owner)
 	}
 	return s.ClaimOn(id).Host
 }
@@ -141,6 +142,18 @@ func StartsInPlace(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	}
 	saved := vm.IsStopped() && info.ManagedSave
 	return info.Persistent && (saved || s.PolicyOf(vm).Priority == haven.PriorityOff)
+}
+
+// CheckStartAway returns why a VM that StartsInPlace cannot be started on another host, by an order.
+func CheckStartAway(vm *ledger.VM, info haven.VMInfo, own, on haven.HostID) error {
+	name := vmArgument(info.Name)
+	switch {
+	case info.ManagedSave:
+		return fmt.Errorf("its memory is saved on %s, and would be lost. Start it there, and then run: haven vm migrate %s %s", own, name, on)
+	case vm == nil || vm.Unprotected:
+		return fmt.Errorf("it is not protected, so it starts where it is defined, on %s. To move it first, run: haven vm migrate %s %s", own, name, on)
+	}
+	return nil
 }
 
 // CheckStartInPlace returns why libvirt on the claim's host should not be asked to start a VM.
@@ -223,7 +236,9 @@ func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info ha
 		return fmt.Errorf("it is transient, so its definition and any UEFI or TPM state would be lost. "+
 			"First run on %s: virsh dumpxml --migratable --security-info %s | virsh define /dev/stdin", host, vmArgument(info.Name))
 	case !force && info.State == haven.VMPaused && !PausedByUser(info):
-		return fmt.Errorf("it is paused (%s), so its guest cannot shut down; --force powers it off. %s", info.Reason, plain.StateAdvice(info, host))
+		advice := plain.StateAdvice(info, host).String()
+		paused := client.Forceable(fmt.Sprintf("it is paused (%s), so its guest cannot shut down", info.Reason), advice)
+		return paused.Err("; --force powers it off. " + advice)
 	}
 	// When a VM ends, libvirt takes its images away from any other VM that uses them (P4).
 	m := dryRun(s, in, cfg)

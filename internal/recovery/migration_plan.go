@@ -278,6 +278,9 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[h
 			vms[i].AllowedWhy = "it is not a failback target"
 		}
 		vms[i].Allowed = targets
+		if l.want.among == nil && !l.want.CutOff { // Neither its own host nor one that was not asked for needs a reason.
+			vms[i].Explain = mg.targets(hosts, l, nil)
+		}
 		if l.want.CutOff { // Lacks rules out the VM's own host, with a better reason.
 			vms[i].Allowed = append(targets, l.vm.Owner)
 			vms[i].Lacks = withReasons(map[haven.HostID]string{l.vm.Owner: "the guest is cut off there"}, vms[i].Lacks)

@@ -276,7 +276,7 @@ func TestCheckStartAgreesWithTheRestart(t *testing.T) {
 		w.run(time.Second)
 		delete(w.m.in.Hosts, "a") // The VM's own host is gone.
 		w.state.Hosts["a"].Proof = &haven.Proof{Boot: vm.OwnerBoot}
-		if err := CheckStart(w.state, w.m.in, w.m.cfg, vm); (err == nil) != starts {
+		if err := CheckStart(w.state, w.m.in, w.m.cfg, vm, ""); (err == nil) != starts {
 			t.Errorf("all other hosts lack a %s: %v", kind, err)
 		}
 	}

@@ -206,6 +206,7 @@ func (rs *restarter) planVMForStart(s *ledger.State, vm *ledger.VM) vmrestart.Pl
 	rs.placement.avoidLostNetworks(s, vm, &want)
 	rs.avoidStrandingGroup(s, vm, &want)
 	rs.keepWithSavedMemory(s, vm, &want)
+	rs.keepToRequestedHost(s, vm, &want)
 	return want
 }
 

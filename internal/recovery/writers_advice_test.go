@@ -53,7 +53,7 @@ func TestAmbiguousIdentityGivesNoDestructiveAdvice(t *testing.T) {
 			wantComparison(haven.HoldRunsTwice)
 			w.set(w.hosts["a"], w.web.ID, haven.VMShutOff, "crashed")
 			wantComparison(haven.HoldDiskInUse)
-			if err := CheckStart(w.state, w.input(), w.cfg, w.web); err == nil || strings.Contains(err.Error(), "destroy") {
+			if err := CheckStart(w.state, w.input(), w.cfg, w.web, ""); err == nil || strings.Contains(err.Error(), "destroy") {
 				t.Errorf("CheckStart() = %v, want a refusal that destroys nothing", err)
 			}
 		})

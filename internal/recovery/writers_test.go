@@ -211,7 +211,7 @@ func TestOperatorStartIsRefusedWhileDiskInUse(t *testing.T) {
 	w.kill("a")
 	for _, reports := range []bool{true, false} {
 		w.hosts["c"].network = reports
-		if err := CheckStart(w.state, w.input(), w.cfg, w.web); err == nil || !strings.HasSuffix(err.Error(), "run on c: havend --destroy-copy "+string(other)) {
+		if err := CheckStart(w.state, w.input(), w.cfg, w.web, ""); err == nil || !strings.HasSuffix(err.Error(), "run on c: havend --destroy-copy "+string(other)) {
 			t.Errorf("its host reports: %t; got %v", reports, err)
 		}
 	}

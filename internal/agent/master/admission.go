@@ -19,8 +19,9 @@ const admissionTimeout = 500 * time.Millisecond
 const capacityAdvice = "Stop another VM, add a host, or set restart.admission to warn. For details, run: haven capacity"
 
 // AdmitStart checks that "haven vm start" leaves enough spare capacity for failovers, and calls commit if the start
-// is allowed. Starts are decided one at a time, so that two cannot both count on the same spare capacity.
-func (sv *Server) AdmitStart(ctx context.Context, id haven.VMID, name string, commit func() error) error {
+// is allowed. on is the host that the operator has named, if any.
+// Starts are decided one at a time, so that two cannot both count on the same spare capacity.
+func (sv *Server) AdmitStart(ctx context.Context, id haven.VMID, name string, on haven.HostID, commit func() error) error {
 	m := sv.reconciler.CurrentTerm()
 	if m == nil {
 		return haven.ErrNotMaster
@@ -33,7 +34,7 @@ func (sv *Server) AdmitStart(ctx context.Context, id haven.VMID, name string, co
 		return err
 	}
 	shortage := sv.findShortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
-		return recovery.PrepareAdmissionOfStopped(s, in, cfg, id)
+		return recovery.PrepareAdmissionOfStopped(s, in, cfg, id, on)
 	})
 	if shortage.Why != "" && sv.d.Config.Current().Restart.Admission == config.GuardEnforce {
 		return api.Refused("cannot start %s: %s. %s", name, shortage.Why, capacityAdvice)

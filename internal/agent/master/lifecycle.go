@@ -25,7 +25,7 @@ const (
 	catchUpEvery  = 200 * time.Millisecond
 )
 
-// VMRequest is an operator's request to start a VM, to shut it down, or to move it while it is stopped.
+// VMRequest is an operator's request to start, reboot or shut down a VM, or to move it while it is stopped.
 type VMRequest struct {
 	VM   haven.VMID
 	Name string
@@ -138,7 +138,7 @@ func (op *vmOperation) observe(ctx context.Context) error {
 func (op *vmOperation) active() bool { return op.inventory.Has(op.VM) == haven.Yes }
 
 func (op *vmOperation) refuse(format string, args ...any) error {
-	return api.Refused("cannot %s %s: %s", op.verb, op.Name, fmt.Sprintf(format, args...))
+	return api.Refused("cannot %s %s: %w", op.verb, op.Name, fmt.Errorf(format, args...))
 }
 
 // check applies a rule to the cluster as it is now.
@@ -153,7 +153,7 @@ func (op *vmOperation) check(rule func(*ledger.State, recovery.Input, recovery.C
 	case op.sv.reconciler.AwaitsFirstReports(op.term, input):
 		return fmt.Errorf("a new master is still collecting the hosts' reports; try again in a moment: %w", haven.ErrUnavailable)
 	}
-	return op.refuse("%s", err)
+	return op.refuse("%w", err)
 }
 
 // hostRefusal returns the reason with which a host refused a call, or "" if the outcome is unknown.
@@ -207,13 +207,15 @@ func (op *vmOperation) fetchDefinition(ctx context.Context) (d recovery.Done, er
 }
 
 // StartVM starts a stopped VM. A protected VM, or one whose host is lost, is marked in the ledger as waiting for a
-// start, and the recovery machine then chooses a host. If the VM is still running after a request to shut it down, StartVM
-// withdraws that request. For a VM that runs, it succeeds with a note for the operator.
+// start, and the recovery machine then chooses a host, or takes Act.StartOn. If the VM is still running after a request to shut
+// it down, StartVM withdraws that request. For a VM that runs, it succeeds with a note for the operator.
 func (sv *Server) StartVM(ctx context.Context, q VMRequest) (note string, err error) {
 	err = sv.operate(ctx, q, "start", func(op *vmOperation, ctx context.Context) error {
 		switch {
 		case !op.active():
 			return op.start(ctx)
+		case op.Act.StartOn != "" && op.Act.StartOn != op.Host:
+			return op.refuse("it is already active on %s. To move it, run: haven vm migrate %s %s", op.Host, plain.ShellQuote(op.Name), op.Act.StartOn)
 		case op.record != nil && op.record.StopRequested():
 			note = fmt.Sprintf("%s is still running on %s, and the request to shut it down is withdrawn. If its guest still powers off, start it again.", op.Name, op.Host)
 			return op.Commit(ctx, ledger.WithdrawStop{VM: op.VM, At: op.record.Stop.At})
@@ -234,33 +236,59 @@ func (op *vmOperation) start(ctx context.Context) error {
 	if err := op.useStranded(); err != nil {
 		return err
 	}
-	vm := op.record
+	vm, on := op.record, op.Act.StartOn
 	var inPlace, waitsForRequest bool
 	op.sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		inPlace = recovery.StartsInPlace(s, vm, op.info)
 		waitsForRequest = vm != nil && recovery.OnlyPriorityKeepsOff(s, vm)
 	})
-	switch {
-	case inPlace:
+	if inPlace && (on == "" || on == op.Host) {
 		return op.startInPlace(ctx)
-	case vm.Hold.Reason != "" && vm.Desired == ledger.DesiredRunning && !waitsForRequest:
+	}
+	if err := op.checkNamedHost(inPlace); err != nil {
+		return err
+	}
+	if vm.Hold.Reason != "" && vm.Desired == ledger.DesiredRunning && !waitsForRequest {
 		return api.Refused("%s is on hold: %s. For the next step, run: haven explain %s", vm.Name, plain.VMHoldTitle(vm.Hold.Reason), plain.ShellQuote(vm.Name))
 	}
 	err := op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+		if on != "" && vm.Phase == ledger.PhaseFreed {
+			if err := recovery.CheckStartFits(s, in, cfg, vm, on); err != nil {
+				return err
+			}
+		}
 		if waitsForRequest {
 			return recovery.CheckRetry(s, vm)
 		}
 		if !s.VMs[op.VM].IsStopped() {
 			return nil // For a VM in any other state, the ledger accepts or rejects the command below.
 		}
-		return recovery.CheckStart(s, in, cfg, s.VMs[op.VM])
+		return recovery.CheckStart(s, in, cfg, s.VMs[op.VM], on)
 	})
 	if err != nil {
 		return err
 	}
-	return op.sv.AdmitStart(ctx, op.VM, op.Name, func() error {
-		return op.Commit(ctx, ledger.StartVM{VM: op.VM, Epoch: vm.Epoch, By: op.Act.By, At: time.Now()})
+	return op.sv.AdmitStart(ctx, op.VM, op.Name, on, func() error {
+		return op.Commit(ctx, ledger.StartVM{VM: op.VM, Epoch: vm.Epoch, By: op.Act.By, At: time.Now(), Host: on})
 	})
+}
+
+// checkNamedHost refuses a start on a host of the operator's choice that no order can carry out.
+func (op *vmOperation) checkNamedHost(startsInPlace bool) error {
+	switch {
+	case op.Act.StartOn == "":
+		return nil
+	case op.sv.d.Ledger.Level() < ledger.StartOnLevel:
+		return op.refuse("until all hosts are upgraded, Haven chooses the host of a start. Start it without a host, and then migrate it")
+	case op.record != nil && op.record.Phase == ledger.PhaseOrdered:
+		return op.refuse("it is already being started on %s", op.Host)
+	case !startsInPlace:
+		return nil
+	}
+	if err := recovery.CheckStartAway(op.record, op.info, op.Host, op.Act.StartOn); err != nil {
+		return op.refuse("%w", err)
+	}
+	return nil
 }
 
 // startInPlace has libvirt start the VM on the host where it is defined. It first checks that no other VM writes to

@@ -93,7 +93,7 @@ func (au *Audit) withAudit(r api.Route) api.Route {
 // what returns the request's method and path, followed by its details as JSON if it has any.
 func (d *auditedWrite) what() string {
 	p, q := d.details, d.call.AuditDetails
-	p.Cancel, p.Drain, p.Now, p.Stopped, p.VMs, p.To = q.Cancel, q.Drain, q.Now, q.Stopped, q.VMs, q.To
+	p.Cancel, p.Drain, p.Now, p.Stopped, p.VMs, p.To = q.Cancel, q.Drain, q.Now, q.Stopped, q.VMs, cmp.Or(q.To, q.StartOn)
 	p.State, p.Tokens = q.FirmwareState, q.Tokens
 	with, err := json.Marshal(p)
 	if err != nil || string(with) == "{}" {

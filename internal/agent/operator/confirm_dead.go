@@ -213,5 +213,5 @@ func (cm *Commands) checkSilent(id haven.HostID, also ...haven.Verdict) error {
 
 // stillAliveError refuses to treat a host as off.
 func stillAliveError(format string, args ...any) error {
-	return api.Refused("%s. If you are certain, use --force", fmt.Sprintf(format, args...))
+	return api.Refused("%w", client.Forceable(fmt.Sprintf(format, args...), "").Err(". If you are certain, use --force"))
 }

@@ -23,12 +23,9 @@ func (cm *Commands) checkFeasible(what string, whenPossible bool, check func(*le
 	}
 	in, heard := cm.d.Master.CurrentInput(m)
 	var err error
-	var why string
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		cm.d.Master.FillLedgerViews(s, &in, heard)
-		if err = check(s, in, cm.d.Master.RecoveryConfig()); err != nil {
-			why = err.Error()
-		}
+		err = check(s, in, cm.d.Master.RecoveryConfig())
 	})
 	waits := errors.Is(err, recovery.ErrMustWait)
 	switch {
@@ -37,9 +34,10 @@ func (cm *Commands) checkFeasible(what string, whenPossible bool, check func(*le
 	case cm.d.Master.AwaitsFirstReports(m, in):
 		return fmt.Errorf("a new master is still collecting the hosts' reports; try again in a moment: %w", haven.ErrUnavailable)
 	case waits:
-		return api.Refused("%s: %s. Nothing was changed. To migrate what can move now, and the rest once it can, add --when-possible", what, why)
+		cause := client.ErrorCause{Text: err.Error(), Fields: []string{"when_possible"}}
+		return api.Refused("%s: %w", what, cause.Err(". Nothing was changed. To migrate what can move now, and the rest once it can, add --when-possible"))
 	}
-	return api.Refused("%s: %s. Nothing was changed", what, why)
+	return api.Refused("%s: %w. Nothing was changed", what, err)
 }
 
 // checkMaintenance refuses a maintenance whose VMs cannot be dealt with as requested.
@@ -56,7 +54,8 @@ func (cm *Commands) checkMaintenance(ctx context.Context, host haven.HostID, q c
 	}
 	return cm.checkFeasible(what, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		if err := recovery.CheckReachable(s, in, host); err != nil {
-			return fmt.Errorf("%w (see 'haven explain %s'; without --%s it can enter maintenance)", err, host, vms)
+			cause := client.ErrorCause{Text: err.Error(), Fields: []string{"vms"}}
+			return cause.Err(fmt.Sprintf(" (see 'haven explain %s'; without --%s it can enter maintenance)", host, vms))
 		}
 		if vms == ledger.MaintenanceShutdown {
 			return nil

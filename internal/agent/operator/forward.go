@@ -118,6 +118,9 @@ func attributeRequest(q *client.Act, c *api.Call) error {
 		if len(w.text) > w.limit || !utf8.ValidString(w.text) || strings.ContainsFunc(w.text, unicode.IsControl) {
 			return api.BadRequest(fmt.Errorf("%s must be one line of at most %d characters", w.name, w.limit))
 		}
+		if w.text != "" && strings.TrimSpace(w.text) == "" {
+			return api.BadRequest(client.ErrorCause{Text: w.name + " has only spaces", Fields: []string{w.name}}.Err("; give a text for the audit log"))
+		}
 	}
 	c.AuditDetails = *q
 	return nil

@@ -16,6 +16,12 @@ import (
 
 // startVM starts a stopped VM, or withdraws the request to shut it down.
 func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) (done client.Done, err error) {
+	if q.To != "" {
+		return done, api.BadRequest(errors.New("a start takes its host in the field start_on, not in to"))
+	}
+	if err := cm.checkHostExists(q.StartOn); err != nil {
+		return done, err
+	}
 	err = cm.onVM(ctx, c.Path("vm"), q, func(ctx context.Context, request master.VMRequest) error {
 		note, err := cm.d.MasterServer.StartVM(ctx, request)
 		if note != "" {
@@ -24,6 +30,22 @@ func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) (don
 		return err
 	})
 	return done, err
+}
+
+// checkHostExists returns an error if a request names a host that the cluster lacks.
+func (cm *Commands) checkHostExists(host haven.HostID) error {
+	if _, known := cm.d.Config.Current().Host(host); host != "" && !known {
+		return fmt.Errorf("host %q: %w", host, haven.ErrNotFound)
+	}
+	return nil
+}
+
+// rebootVM asks a VM's guest to reboot.
+func (cm *Commands) rebootVM(ctx context.Context, c *api.Call, q client.Act) error {
+	if q.Force {
+		return api.BadRequest(errors.New("a reboot cannot be forced; power the VM off, and start it"))
+	}
+	return cm.onVM(ctx, c.Path("vm"), q, cm.d.MasterServer.RebootVM)
 }
 
 // shutDownVM shuts a VM down or powers it off.

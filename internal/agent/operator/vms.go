@@ -73,18 +73,20 @@ func (cm *Commands) checkDefinitionFrom(ctx context.Context, vm client.VM, host 
 func (cm *Commands) requestMigration(ctx context.Context, c *api.Call, q client.Act) error {
 	name := c.Path("vm")
 	var found []haven.VMID
+	var shownName string // The path may have the UUID.
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, vm := range s.VMs {
 			if vm.Name == name || strings.EqualFold(string(id), name) {
 				found = append(found, id)
+				shownName = vm.Name
 			}
 		}
 	})
 	if len(found) > 1 {
 		return api.BadRequest(fmt.Errorf("%d VMs are named %q; use the UUID, which 'haven vms --wide' shows", len(found), name))
 	}
-	if _, known := cm.d.Config.Current().Host(q.To); q.To != "" && !known {
-		return fmt.Errorf("host %q: %w", q.To, haven.ErrNotFound)
+	if err := cm.checkHostExists(q.To); err != nil {
+		return err
 	}
 	if !q.Cancel && cm.isStoppedVM(name) {
 		return cm.onVM(ctx, name, q, cm.d.MasterServer.MoveStopped)
@@ -96,7 +98,7 @@ func (cm *Commands) requestMigration(ctx context.Context, c *api.Call, q client.
 	}
 	ask.VM = found[0]
 	if !q.Cancel {
-		if err := cm.checkMove(ctx, name, ask.VM, nil, q); err != nil {
+		if err := cm.checkMove(ctx, shownName, ask.VM, nil, q); err != nil {
 			return err
 		}
 	}

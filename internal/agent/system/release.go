@@ -51,7 +51,37 @@ func ReleaseVMs(ctx context.Context, which handover.AutostartScope, configPath s
 	if err := releaseVMs(ctx, which, all, boot, virt.SetAutostart, out); err != nil || which == handover.AutostartCheckOnly {
 		return err
 	}
+	listing, cancel := context.WithTimeout(ctx, vms.DefinitionTimeout)
+	defer cancel()
+	if inv, err := virt.Inventory(listing); err == nil {
+		nameVMsWithoutAutostart(inv, which, all, boot, out)
+	} else if len(all) > 0 {
+		fmt.Fprintf(out, "Some running VMs may have no autostart; libvirt failed: %v. To list them, run: virsh list --no-autostart\n", err)
+	}
 	return hook.System(configPath, dataDir).SaveScriptList(hook.GuardState{Mode: config.GuardOff})
+}
+
+// isOwn reports whether a scope gives a VM back to this host's libvirt.
+func isOwn(which handover.AutostartScope, was vms.AutostartRecord, boot haven.BootID) bool {
+	return (which == handover.AutostartAll && was.Here) || (which == handover.AutostartCurrentBoot && was.OwnedInBoot(boot))
+}
+
+// nameVMsWithoutAutostart names the running VMs that nothing will start after the next boot. It leaves out those that
+// may belong to another host, which releaseVMs names with that warning.
+func nameVMsWithoutAutostart(inv haven.Inventory, which handover.AutostartScope, all map[haven.VMID]vms.AutostartRecord, boot haven.BootID, out io.Writer) {
+	var names []string
+	for _, info := range inv.VMs {
+		was, known := all[info.ID]
+		belongsHere := !known || (was.Recorded && !was.Deferred) || isOwn(which, was, boot)
+		ordinary := info.Persistent && info.Manager == ""
+		if belongsHere && ordinary && info.State.Present() && !info.Autostart {
+			names = append(names, info.Name)
+		}
+	}
+	if len(names) > 0 {
+		slices.Sort(names)
+		fmt.Fprintf(out, "These running VMs have no autostart, and stay off after a reboot: %s. To change that, run for each: virsh autostart NAME\n", plain.Join(names))
+	}
 }
 
 // releaseVMs restores the autostart of the VMs that this host owns. For the other VMs it switches
@@ -76,7 +106,7 @@ func releaseVMs(ctx context.Context, which handover.AutostartScope, all map[have
 			fmt.Fprintf(out, "%s did not get its autostart back. If it belongs here, run: virsh autostart %s\n", was.Name, plain.ShellQuote(was.Name))
 			continue
 		}
-		own := (which == handover.AutostartAll && was.Here) || (which == handover.AutostartCurrentBoot && was.OwnedInBoot(boot))
+		own := isOwn(which, was, boot)
 		if own && !was.Autostart {
 			continue
 		}

@@ -42,3 +42,19 @@ func TestReleaseRestoresAutostartWithinItsScope(t *testing.T) {
 		}
 	}
 }
+
+func TestReleaseNamesRunningVMsWithoutAutostart(t *testing.T) {
+	all := map[haven.VMID]vms.AutostartRecord{"db": {Here: true}, "foreign": {}}
+	inv := haven.Inventory{VMs: []haven.VMInfo{
+		{ID: "db", Name: "db", State: haven.VMRunning, Persistent: true},
+		{ID: "scratch", Name: "scratch", State: haven.VMRunning, Persistent: true},
+		{ID: "foreign", Name: "foreign", State: haven.VMRunning, Persistent: true},
+		{ID: "web", Name: "web", State: haven.VMRunning, Persistent: true, Autostart: true},
+		{ID: "template", Name: "template", State: haven.VMShutOff, Persistent: true},
+	}}
+	var out strings.Builder
+	nameVMsWithoutAutostart(inv, handover.AutostartAll, all, "now", &out)
+	if !strings.Contains(out.String(), "stay off after a reboot: db, scratch.") {
+		t.Errorf("got %q", out.String())
+	}
+}

@@ -90,6 +90,7 @@ type Calls struct {
 	Migrate          *Endpoint[MigrateRequest, haven.MigrationReport]
 	FinishMigration  *Endpoint[FinishMigrationRequest, bool]
 	ShutDown         *Endpoint[ShutDownRequest, StopAnswer]
+	Reboot           *Endpoint[RebootRequest, None]
 	CanRoll          *Endpoint[CanRollRequest, string]
 	RunJob           *Endpoint[JobRequest, JobAnswer]
 	Halt             *Endpoint[HaltRequest, None]
@@ -193,6 +194,7 @@ func (c *Calls) addMastersCalls() {
 	c.Migrate = add[MigrateRequest, haven.MigrationReport](c, "POST "+PathMigrate, small, large, strict)
 	c.FinishMigration = add[FinishMigrationRequest, bool](c, "POST "+PathFinishMigration, small, large, strict)
 	c.ShutDown = add[ShutDownRequest, StopAnswer](c, "POST "+PathShutDown, small, large, strict)
+	c.Reboot = add[RebootRequest, None](c, "POST "+PathReboot, small, small, strict)
 	c.StartDefined = add[StoppedRequest, None](c, "POST "+PathStartDefined, small, small, strict)
 	c.StoppedHistory = add[StoppedRequest, vmrestart.History](c, "POST "+PathStoppedHistory, small, large, strict)
 	c.ReceiveStopped = add[ReceiveRequest, None](c, "POST "+PathReceiveStopped, large, small, strict)

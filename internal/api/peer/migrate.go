@@ -54,3 +54,10 @@ type ShutDownRequest struct {
 	// CancelOnly says that the VM was shut off, and that only its deferred start is to be cancelled, if it has one.
 	CancelOnly bool `json:"cancel_only,omitempty"`
 }
+
+// RebootRequest has an agent ask a VM's guest to reboot, for an operator.
+type RebootRequest struct {
+	VM   haven.VMID   `json:"vm"`
+	Boot haven.BootID `json:"boot"`
+	Term haven.Term   `json:"term"`
+}

@@ -54,6 +54,7 @@ const (
 	PathMigrate          = "/v1/agent/migrate"        // start or poll a migration at its source
 	PathFinishMigration  = "/v1/agent/migrate/land"   // finish it at its target; the source also calls this
 	PathShutDown         = "/v1/agent/shut-down"      // ask a guest to shut down
+	PathReboot           = "/v1/agent/reboot"         // ask a guest to reboot
 )
 
 // Limits of the bodies of large requests and answers, in bytes.

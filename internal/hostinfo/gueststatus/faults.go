@@ -48,10 +48,15 @@ const (
 	loopCalm   = 5 * time.Minute
 )
 
+// rebootWithin is how long a guest may take to reset after an operator has asked it to reboot.
+const rebootWithin = 5 * time.Minute
+
 // resetLoop finds out whether a guest keeps resetting.
 type resetLoop struct {
 	count int
 	calm  time.Duration // since the last reset
+	// excused is for how much longer the next reset is an operator's reboot, and does not count.
+	excused time.Duration
 }
 
 // add records a sample. Several resets in it count as one, because some firmware resets a second time in each reboot.
@@ -60,7 +65,12 @@ func (l *resetLoop) add(resets int, elapsed time.Duration) {
 	if l.calm >= loopCalm || (l.calm > loopPause && !l.loops()) {
 		l.count = 0
 	}
-	if resets > 0 {
+	switch {
+	case resets == 0:
+		l.excused = max(0, l.excused-elapsed)
+	case l.excused > 0:
+		l.excused = 0
+	default:
 		l.count++
 		l.calm = 0
 	}

@@ -24,6 +24,8 @@ type Input struct {
 	Activity Activity
 	// Sample is zero if the observer has returned none.
 	Sample Sample
+	// RebootAsked is set if an operator has asked the guest to reboot since the previous sample.
+	RebootAsked bool
 	// Record is the master's latest one. NoMaster is set if the master has not answered this time. The host's network
 	// may then be down as a whole, so silence proves nothing about one guest.
 	Record   Record
@@ -149,6 +151,9 @@ func (t *Tracker) observe(now time.Time, in Input) {
 		elapsed = SampleInterval
 	}
 	t.hang.add(in.Sample.QEMUAnswers, ranThroughout)
+	if in.RebootAsked {
+		t.loop.excused = rebootWithin
+	}
 	t.loop.add(in.Sample.Resets, elapsed)
 	t.listNICs(in.Sample)
 	if in.Sample.Resets > 0 {

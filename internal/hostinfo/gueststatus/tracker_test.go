@@ -36,6 +36,8 @@ func TestStatusOfAGuestInPlace(t *testing.T) {
 		{"resets every few seconds", resets, NotWorking, Resets},
 		{"resets every two minutes, and is pinged", all(pinged, every(2*time.Minute, resets)), NotWorking, Resets},
 		{"reboots three times for an update", all(pinged, atSeconds([]int{60, 100, 160}, resets)), Working, ""},
+		{"is rebooted by an operator each minute", all(pinged, every(time.Minute, askedToReboot, resets)), Working, ""},
+		{"keeps resetting after an operator's reboot", all(atSeconds([]int{60}, askedToReboot), resets), NotWorking, Resets},
 		{"reboots every four minutes", all(pinged, every(4*time.Minute, resets)), Working, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -275,3 +277,5 @@ func TestInterfacesAreTrackedApart(t *testing.T) {
 	h.run(SampleInterval, pinged) // Its user unplugs the second interface.
 	h.wantResult(ResultWorks, Path{})
 }
+
+func askedToReboot(_ time.Duration, in *Input) { in.RebootAsked = true }

@@ -71,7 +71,9 @@ func vmReadiness(shared []finding, h Host, v *client.VM, plugOnlyWarns bool) *cl
 	r := &client.VMReadiness{Hang: outcome(hang, own).Recovers, PowerLoss: outcome(mains, own).Recovers, Text: "ready"}
 	switch {
 	case r.Hang == haven.No:
-		r.Text = "not ready: " + merge(append(hang, own...))[0].Text()
+		worst := merge(append(hang, own...))[0]
+		worst.Fix = ""
+		r.Text, r.Problem = "not ready: "+worst.Text(), &worst
 	case r.Hang == haven.Unknown:
 		r.Text = "not known: " + merge(append(hang, own...))[0].Text()
 	case r.PowerLoss == haven.No && plugOnlyWarns:

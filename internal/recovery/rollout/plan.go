@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -66,24 +67,24 @@ func FindVMs(f *Facts, names []string) (ids []haven.VMID, err error) {
 }
 
 // Problems returns what keeps a roll from starting, apart from its VMs.
-func Problems(s *ledger.State, f *Facts, spec ledger.RollSpec) (all []string) {
+func Problems(s *ledger.State, f *Facts, spec ledger.RollSpec) (all []error) {
 	if why := (roll{Rollout: &ledger.Rollout{}, s: s, f: f}).interruption(f.Now); why != "" {
-		all = append(all, why)
+		all = append(all, errors.New(why))
 	}
 	for _, id := range spec.Hosts {
 		if why := cmp.Or(f.unavailable(s.Hosts[id]), f.lastingCephObstacle(id)); why != "" {
-			all = append(all, fmt.Sprintf("%s: %s", id, why))
+			all = append(all, fmt.Errorf("%s: %s", id, why))
 		}
 	}
 	if why := f.notReady(spec.Accepted); why != "" && len(all) == 0 {
-		all = append(all, why+"; to roll anyway, add --force")
+		all = append(all, client.Forceable(why, "").Err("; to roll anyway, add --force"))
 	}
 	return all
 }
 
 // PlanHost says what a roll would do with one host's VMs. Each host can be planned independently, because a roll
 // returns a host's VMs before it drains the next host.
-func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (plan client.RollHost, problems []string) {
+func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (plan client.RollHost, problems []error) {
 	moves := recovery.PlanDrain(s, f.Input, f.Config, host, stop)
 	slices.SortFunc(moves, func(a, b recovery.DrainMove) int { return natural.Compare(a.VM.Name, b.VM.Name) })
 	for _, m := range moves {
@@ -91,10 +92,12 @@ func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (
 		switch why := obstacle(m); {
 		case why != "":
 			v.Note = "cannot migrate"
+			problem := errors.New(why)
 			if m.Stoppable {
-				why += "; to shut it down instead, add --stop " + plain.ShellQuote(m.VM.Name)
+				cause := client.ErrorCause{Text: why, Fields: []string{"stop"}, Value: m.VM.Name}
+				problem = cause.Err("; to shut it down instead, add --stop " + plain.ShellQuote(m.VM.Name))
 			}
-			problems = append(problems, why)
+			problems = append(problems, problem)
 		case m.To != "":
 		case s.PolicyOf(m.VM).Priority == haven.PriorityOff:
 			v.Note = "is shut down and stays off, because it is not protected or its priority is off"
@@ -161,7 +164,7 @@ func migrationRisks(f *Facts, host haven.HostID, moves []recovery.DrainMove) (ri
 		risks = append(risks, fmt.Sprintf("the migration of %s could not be checked yet", someNames(unchecked)))
 	}
 	if len(oneWay) > 0 {
-		risks = append(risks, fmt.Sprintf("%s would gain CPU features and could not migrate back, which pauses the roll; --stop avoids that", someNames(oneWay)))
+		risks = append(risks, fmt.Sprintf("%s would gain CPU features and could not migrate back, which pauses the roll, unless you list it among the VMs to stop", someNames(oneWay)))
 	}
 	return risks
 }

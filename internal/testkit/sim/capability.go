@@ -187,6 +187,10 @@ func (h hypervisor) Discard(ctx context.Context, id haven.VMID) error {
 	return h.change(ctx, "discard", id, func() error { return h.v.Discard(ctx, id) })
 }
 
+func (h hypervisor) Reboot(ctx context.Context, id haven.VMID) error {
+	return h.change(ctx, "reboot", id, func() error { return h.v.Reboot(ctx, id) })
+}
+
 func (h hypervisor) Reset(ctx context.Context, id haven.VMID) error {
 	return h.change(ctx, "reset", id, func() error { return h.v.Reset(ctx, id) })
 }

@@ -146,6 +146,7 @@ func (b guestBoot) isOver() bool { return b.age >= b.servicesUp }
 type qemu struct {
 	hungSince time.Time // zero while it works
 	resets    int
+	reboots   int  // that were asked for
 	detached  bool // its taps are not ports of their bridges
 	tap       tap  // of its first interface
 }

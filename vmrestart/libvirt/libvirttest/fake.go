@@ -22,6 +22,7 @@ const (
 	ProcOpen               = 1
 	ProcVersion            = 4
 	ProcXML                = 14
+	ProcReboot             = 27
 	ProcResume             = 28
 	ProcLookup             = 24
 	ProcSetAutostart       = 29
@@ -353,7 +354,7 @@ func (f *Fake) domainCall(proc uint32, d *Domain, rest []byte) (uint32, []byte) 
 	case ProcDestroy:
 		d.Active, d.State, d.Reason = false, int32(lv.DomainShutoff), int32(lv.DomainShutoffDestroyed)
 		return 0, nil
-	case ProcShutdown:
+	case ProcShutdown, ProcReboot:
 		f.Flags[proc] = binary.BigEndian.Uint32(rest)
 		return 0, nil // the guest ignores it
 	case ProcCreate:

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
@@ -57,7 +58,8 @@ func (m *Monitor) Guard(ctx context.Context, p *settings.Proposal) error {
 		}
 		tests.Wait()
 		if problem := cmp.Or(problems...); problem != "" {
-			return api.Refused("%s. Nothing was changed; configure the host's network first, or skip this test with --force", problem)
+			cause := client.Forceable(problem, "configure the host's network first")
+			return api.Refused("%w", cause.Err(". Nothing was changed; "+cause.Advice+", or skip this test with --force"))
 		}
 	}
 	return nil

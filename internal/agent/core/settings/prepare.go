@@ -59,12 +59,12 @@ func (st *Store) prepare(ctx context.Context, q Request) (*Proposal, error) {
 	}
 	if !q.Force && (!q.DryRun || q.Test) {
 		if err := st.d.TestDevices(ctx, p); err != nil {
-			return nil, api.Refused("%s. Nothing was changed; if the device is down, --force skips this test", problemsOnOneLine(err))
+			return nil, api.Refused("%w", client.Forceable(problemsOnOneLine(err), "").Err(". Nothing was changed; if the device is down, --force skips this test"))
 		}
 	}
 	// Check again: storage fencing may have cut off a host while the hosts and devices were being queried.
 	if err := st.d.CheckCuts(p.New); err != nil {
-		return nil, api.Refused("%s", problemsOnOneLine(err))
+		return nil, api.Refused("%w", withCauses(err))
 	}
 	return p, nil
 }
@@ -78,7 +78,7 @@ func conflict(now *document, base uint64) error {
 		now.Version, by, base)
 }
 
-func invalid(err error) error { return api.BadRequest(errors.New(problemsOnOneLine(err))) }
+func invalid(err error) error { return api.BadRequest(withCauses(err)) }
 
 // edit applies the request's keys and values.
 func (q Request) edit(s config.Settings) (_ config.Settings, err error) {
@@ -90,7 +90,7 @@ func (q Request) edit(s config.Settings) (_ config.Settings, err error) {
 	}
 	switch s, err = s.Apply(configChanges(q.Changes)); {
 	case errors.Is(err, config.ErrConflict):
-		return nil, api.Refused("%s", problemsOnOneLine(err))
+		return nil, api.Refused("%w", withCauses(err))
 	case err != nil:
 		return nil, invalid(err)
 	}
@@ -153,17 +153,17 @@ func (q Request) authorize(changes []client.SettingChange) error {
 
 func (st *Store) guard(ctx context.Context, p *Proposal) error {
 	if err := errors.Join(config.CheckChange(p.Old, p.New), st.d.CheckCuts(p.New)); err != nil {
-		return api.Refused("%s", problemsOnOneLine(err))
+		return api.Refused("%w", withCauses(err))
 	}
 	if err := checkKeyLevels(p.Changes, st.d.Ledger.Level()); err != nil {
 		return err
 	}
 	// A removed store stays in use until its transition ends.
 	if err := config.CheckStores(st.d.Config.Current(), p.New); err != nil {
-		return api.Refused("%s", problemsOnOneLine(err))
+		return api.Refused("%w", withCauses(err))
 	}
 	if err := p.Old.Settings().CheckStoresKept(p.New.Settings()); err != nil && !p.Force {
-		return api.Refused("%w", client.ErrorCause{Text: err.Error(), Fields: []string{"force"}}.Err(", or use --force"))
+		return api.Refused("%w", client.Forceable(err.Error(), "").Err(", or use --force"))
 	}
 	if keys := config.NeedsRestart(p.Old, p.New); len(keys) > 0 {
 		p.Warnings = append(p.Warnings, "each host applies these only when its agent restarts: "+plain.JoinAtMost(keys, maxNamed))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/plain"
 )
@@ -26,6 +27,22 @@ func problemsOnOneLine(err error) string {
 		all = append(all, fmt.Sprintf("and %d more", more))
 	}
 	return strings.Join(all, "; ")
+}
+
+// withCauses returns an error with the text of problemsOnOneLine, and a cause for each problem of a configuration.
+func withCauses(err error) error {
+	var causes []client.ErrorCause
+	if e, ok := errors.AsType[*config.Error](err); ok {
+		for _, p := range e.Problems[:min(len(e.Problems), maxNamed)] {
+			cause := client.ErrorCause{Key: p.Key, Text: p.Message, Advice: p.Advice}
+			if p.Instead != "" {
+				cause.Advice = ""
+				cause.Fields = []string{p.Instead}
+			}
+			causes = append(causes, cause)
+		}
+	}
+	return client.WithCauses(errors.New(problemsOnOneLine(err)), causes...)
 }
 
 func problemText(p config.Problem) string {

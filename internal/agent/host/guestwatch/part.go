@@ -5,6 +5,7 @@ package guestwatch
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -41,6 +42,8 @@ type Deps struct {
 type Watcher struct {
 	d      *Deps
 	latest atomic.Pointer[round]
+	// rebootsAsked has the IDs of the VMs that were asked to reboot since the latest round.
+	rebootsAsked sync.Map
 
 	// Only Run uses these.
 	guests map[haven.VMID]*guest // the active VMs

@@ -47,6 +47,9 @@ func (w *Watcher) Reports() ([]gueststatus.Report, string) {
 	return latest.reports, latest.sha
 }
 
+// ExpectReboot announces that an operator asks a guest to reboot, so that its next reset is no sign of a reset loop.
+func (w *Watcher) ExpectReboot(id haven.VMID) { w.rebootsAsked.Store(id, true) }
+
 // Run samples the guests every SampleInterval until ctx ends, and then closes the observer.
 func (w *Watcher) Run(ctx context.Context) {
 	tick := time.NewTicker(gueststatus.SampleInterval)
@@ -81,8 +84,9 @@ func (w *Watcher) runRound(ctx context.Context) {
 	next := &round{at: time.Now()}
 	for _, id := range ids {
 		g := w.guests[id]
+		_, rebootAsked := w.rebootsAsked.LoadAndDelete(id)
 		report := g.tracker.Step(next.at, gueststatus.Input{
-			Activity: activityOf(g.info), Sample: samples[id],
+			Activity: activityOf(g.info), Sample: samples[id], RebootAsked: rebootAsked,
 			Record: w.records.Records[id], NoMaster: !answered, AbsentSenders: absent,
 		})
 		w.logChange(g, report.Status)
@@ -119,6 +123,7 @@ func (w *Watcher) followInventory(inv haven.Inventory) {
 // forget drops a VM that has ended, so that its record cannot be applied to its next run.
 func (w *Watcher) forget(id haven.VMID) {
 	delete(w.guests, id)
+	w.rebootsAsked.Delete(id)
 	_, hasRecord := w.records.Records[id]
 	if hasRecord {
 		delete(w.records.Records, id)

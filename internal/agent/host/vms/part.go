@@ -86,6 +86,8 @@ type Deps struct {
 	Leaving    func() haven.LeaveReason // why this agent is stopping, if it is
 	Registered func() bool              // whether the master has registered this run of the agent
 	ReportSoon func()                   // triggers an early report to the master
+	// ExpectReboot announces that a guest's next reset is one that an operator has asked for.
+	ExpectReboot func(haven.VMID)
 }
 
 // Orders starts VMs on the master's orders and answers its questions about this host.

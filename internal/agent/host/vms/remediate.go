@@ -11,10 +11,12 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Remediator resumes and resets VMs on this host.
+// Remediator resumes, reboots and resets VMs on this host.
 type Remediator interface {
 	// Resume resumes a paused VM. It succeeds if the VM is already running.
 	Resume(ctx context.Context, id haven.VMID) error
+	// Reboot asks a guest to reboot, and does not wait for it. The VM stays active throughout.
+	Reboot(ctx context.Context, id haven.VMID) error
 	// Reset hard-resets a VM and lets it run.
 	Reset(ctx context.Context, id haven.VMID) error
 }

@@ -72,9 +72,13 @@ func (e *deviceError) Unwrap() error {
 	case fencing.PresentedPin(e.test.Err) != "":
 		return api.Refused("%s; no password was sent. Check the BMC's address and the pin", e.problem)
 	case e.silent():
-		return api.Refused("%s; check its address and the network path to it, or use --force", e.problem)
+		return refuseUnlessForced(e.problem, "check its address and the network path to it")
 	}
-	return api.Refused("%s; check its address, user and password, or use --force", e.problem)
+	return refuseUnlessForced(e.problem, "check its address, user and password")
+}
+
+func refuseUnlessForced(problem, advice string) error {
+	return api.Refused("%w", client.Forceable(problem, advice).Err("; "+advice+", or use --force"))
 }
 
 func (e *deviceError) silent() bool {

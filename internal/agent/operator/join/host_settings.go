@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 const (
@@ -81,7 +82,7 @@ func bmcValues(cfg *config.Config, q client.InviteAct) (map[string]string, error
 		}
 		return values, nil
 	case q.BMC == "" || q.BMC == noBMC:
-		return nil, errors.New("a BMC pin, user or password needs the BMC's address; add --bmc ADDRESS")
+		return nil, client.ErrorCause{Text: "a BMC pin, user or password needs the BMC's address", Fields: []string{"bmc"}}.Err("; add --bmc ADDRESS")
 	}
 	name, err := bmcDevice(cfg.Fencing)
 	if err != nil {
@@ -129,7 +130,7 @@ func bmcDevice(f config.Fencing) (string, error) {
 	case len(all) == 1:
 		return all[0], nil
 	}
-	return "", fmt.Errorf("--bmc could mean any of the fence devices %v; use --set fencing.devices.NAME.address=ADDRESS", all)
+	return "", fmt.Errorf("the BMC could be any of the fence devices %s; name one with 'haven host add HOST --set fencing.devices.NAME.address=ADDRESS'", plain.Join(all))
 }
 
 // invitedAddress returns the address that the operator gave the host, if any.

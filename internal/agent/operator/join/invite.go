@@ -115,7 +115,8 @@ func (sv *Server) prepareInvitation(ctx context.Context, inv ledger.Invitation, 
 func (sv *Server) tryInvitation(ctx context.Context, inv ledger.Invitation, secret enroll.Secret) (answer client.NewInvitation, err error) {
 	p, err := sv.prepareInvitation(ctx, inv, secret)
 	if e, ok := errors.AsType[*client.Error](err); ok && len(inv.Values) == 0 && e.Status == http.StatusBadRequest {
-		err = api.BadRequest(fmt.Errorf("%s; use --bmc ADDRESS, --bmc none or --witness", e.Detail))
+		cause := client.ErrorCause{Text: "the cluster's fencing needs a BMC for each hypervisor, unless it is marked as having none", Fields: []string{"bmc", "witness"}}
+		err = api.BadRequest(client.WithCauses(fmt.Errorf("%s; use --bmc ADDRESS, --bmc none or --witness", e.Detail), cause))
 	}
 	if err != nil {
 		return answer, err
@@ -124,7 +125,7 @@ func (sv *Server) tryInvitation(ctx context.Context, inv ledger.Invitation, secr
 	answer.Warnings = slices.DeleteFunc(p.Warnings, func(w string) bool { return len(p.New.Hosts) < 3 && strings.HasPrefix(w, "hosts: ") })
 	if problem := takenBMC(p.New, inv.Host); problem != "" {
 		if !inv.Untested {
-			return answer, api.Refused("%s; give the address of this host's own BMC, or use --force", problem)
+			return answer, refuseUnlessForced(problem, "give the address of this host's own BMC")
 		}
 		answer.Warnings = append(answer.Warnings, problem)
 	}

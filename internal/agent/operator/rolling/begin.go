@@ -77,7 +77,9 @@ func (dr *Driver) serveRoll(ctx context.Context, c *api.Call) (any, error) {
 			return plan, err
 		}
 		if n := len(plan.Problems); n > 0 {
-			return nil, api.Refused("the roll cannot start: %s. Nothing was changed", strings.Join(plan.Problems[:min(n, maxProblems)], ". "))
+			n = min(n, maxProblems)
+			why := client.WithCauses(errors.New(strings.Join(plan.Problems[:n], ". ")), plan.Causes[:n]...)
+			return nil, api.Refused("the roll cannot start: %w. Nothing was changed", why)
 		}
 		err = dr.commitRequest(ctx, c, ledger.BeginRoll{RollSpec: spec})
 		return dr.viewRoll(), err
@@ -116,20 +118,22 @@ func (dr *Driver) planRoll(ctx context.Context, q *client.RollRequest, spec *led
 		spec.Accepted = f.Accept(q.Force)
 		plan = rollout.ViewRoll(s, &ledger.Rollout{RollSpec: *spec}, "")
 		plan.ID, plan.State, plan.Summary = "", client.StatePlanned, "This is a dry run. Nothing was changed."
-		plan.Problems = rollout.Problems(s, f, *spec)
+		addProblems(&plan, rollout.Problems(s, f, *spec)...)
 		return nil
 	}); err != nil {
 		return plan, err
 	}
 	var checking sync.WaitGroup
 	checking.Go(func() { dr.d.Master.CheckMigrations(ctx, 0, master.OnHosts(spec.Hosts...)) })
-	plan.Problems = append(plan.Problems, dr.checkHostsCanRoll(ctx, spec.Hosts, programsOf(q))...)
+	for _, why := range dr.checkHostsCanRoll(ctx, spec.Hosts, programsOf(q)) {
+		addProblems(&plan, errors.New(why))
+	}
 	checking.Wait()
 	allPlanned := true
 	for i, begun := 0, time.Now(); i < len(plan.Hosts) && err == nil; i++ {
 		row := &plan.Hosts[i]
 		if time.Since(begun) > planBudget {
-			row.Risks = []string{"not planned for lack of time; plan it with --hosts"}
+			row.Risks = []string{"not planned for lack of time; plan a roll of only this host to see it"}
 			allPlanned = false
 			continue
 		}
@@ -137,12 +141,24 @@ func (dr *Driver) planRoll(ctx context.Context, q *client.RollRequest, spec *led
 			f.Problems = problems
 			host, obstacles := rollout.PlanHost(s, f, row.Host, spec.Stop)
 			row.Moves, row.Risks = host.Moves, host.Risks
-			plan.Problems = append(plan.Problems, obstacles...)
+			addProblems(&plan, obstacles...)
 			return nil
 		})
 	}
 	plan.Detail = rollout.DescribeMigrations(plan.Hosts, allPlanned)
 	return plan, err
+}
+
+// addProblems adds obstacles to a plan, each with one cause.
+func addProblems(plan *client.Roll, problems ...error) {
+	for _, err := range problems {
+		cause := client.ErrorCause{Text: err.Error()}
+		if known := client.CausesOf(err); len(known) > 0 {
+			cause = known[0]
+		}
+		plan.Problems = append(plan.Problems, err.Error())
+		plan.Causes = append(plan.Causes, cause)
+	}
 }
 
 // checkHostsCanRoll returns why hosts could not run the programs or shut down.
