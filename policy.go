@@ -203,12 +203,34 @@ const (
 
 var groupPattern = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 
-// Validate returns all errors in the policy, joined. Each begins with the JSON path of its field, such
-// as start_after[0].ready.
+// PolicyError is an invalid value in a policy.
+type PolicyError struct {
+	Path string // in JSON, such as start_after[0].ready
+	Err  error
+}
+
+func (e PolicyError) Error() string { return e.Path + ": " + e.Err.Error() }
+func (e PolicyError) Unwrap() error { return e.Err }
+
+// Field returns the field of the policy with which Path begins.
+func (e PolicyError) Field() string {
+	field, _, _ := strings.Cut(e.Path, "[")
+	return field
+}
+
+// Validate returns the result of Errors, joined.
 func (p Policy) Validate() error {
 	var errs []error
-	report := func(field, format string, args ...any) {
-		errs = append(errs, fmt.Errorf("%s: %w", field, fmt.Errorf(format, args...)))
+	for _, e := range p.Errors() {
+		errs = append(errs, e)
+	}
+	return errors.Join(errs...)
+}
+
+// Errors returns all errors in the policy.
+func (p Policy) Errors() (errs []PolicyError) {
+	report := func(path, format string, args ...any) {
+		errs = append(errs, PolicyError{path, fmt.Errorf(format, args...)})
 	}
 	checkEnum(report, "priority", p.Priority, Priorities()...)
 	checkEnum(report, "storage_lost", p.StorageLost, StorageLostReport, StorageLostRestart)
@@ -229,7 +251,7 @@ func (p Policy) Validate() error {
 	}
 	p.checkGroups(report)
 	p.checkStartAfter(report)
-	return errors.Join(errs...)
+	return errs
 }
 
 // policyField is one field of a policy.

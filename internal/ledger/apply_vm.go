@@ -36,6 +36,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 		if len(s.VMs) >= MaxVMs {
 			return reject("%d VMs are protected, the limit", MaxVMs)
 		}
+		s.noteName(c.VM, c.Name)
 		epoch := s.MaxRemovedEpoch + 1
 		s.VMs[c.VM] = &VM{
 			ID: c.VM, Name: c.Name, MemoryMiB: c.MemoryMiB, VCPUs: c.VCPUs, Definition: c.Definition, Facts: c.Facts, Autostart: c.Autostart,
@@ -54,6 +55,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 	if vm.Phase != PhaseOwned || vm.Owner != c.Host || vm.OwnerBoot != c.Boot {
 		return reject("VM %s is not owned by host %s in boot %s", c.VM, c.Host, c.Boot)
 	}
+	s.noteName(c.VM, c.Name)
 	c.copyDefinitionTo(vm)
 	if vm.Unprotected && !c.Unprotected {
 		vm.Unprotected = false
@@ -79,6 +81,7 @@ func (c ForgetVM) apply(s *State, _ Position) error {
 		return err
 	}
 	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, vm.Epoch)
+	s.noteDeleted(vm)
 	delete(s.VMs, c.VM)
 	return nil
 }

@@ -69,6 +69,8 @@ func everyCommand() []Command {
 		recordOn("a"),
 		DropRecordedVM{VM: vm1, Host: "a", DefinitionSHA: "sha"},
 		NoteListed{Host: "a", Boot: "a1", VMs: []haven.VMID{vm1}},
+		MoveOverride{From: vm1, To: vm2, Name: "web", At: stamp},
+		replacement(New(""), NewOverride{VM: vm1, Name: "web", Policy: haven.Policy{Priority: haven.PriorityLow}}),
 		SweepOverrides{Missing: []haven.VMID{vm1}, Found: []haven.VMID{vm2}, Expired: []haven.VMID{vm1}, At: stamp},
 		noteDisks(2, 20),
 		arrivalOnB(2),

@@ -178,6 +178,7 @@ func writeCorpus(t *testing.T) {
 	scripted := [][]happened{revisionHistory(), scriptedHistory(), powerEventsHistory(), leaseHistory(), arrivalHistory(), evidenceHistory()}
 	scripted = append(scripted, nfsLookupHistory(), handStartHistory(), plannedWorkHistory(), unreportedStartHistory())
 	scripted = append(scripted, recordedHistory(), verificationHistory(), deletionHistory(), outageHistory())
+	scripted = append(scripted, rulesHistory())
 	for seed := -len(scripted); seed < 3000 && (seed < 0 || len(missing) > 0); seed++ {
 		var history []happened
 		if seed < 0 {

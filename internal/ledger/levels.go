@@ -212,6 +212,9 @@ const (
 	// have a VM started that Haven would not start by itself.
 	RecordedLevel = 8
 
+	// RulesLevel is the level from which overrides follow their VMs' names, and many can be replaced at once.
+	RulesLevel = 8
+
 	// savedMemoryLevel is the level from which a start order may resume saved memory.
 	savedMemoryLevel = 8
 

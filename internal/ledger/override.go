@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 	"strings"
@@ -24,6 +25,11 @@ type Override struct {
 	At time.Time `json:"at"`
 	// MissingSince is since when no host has had the VM. It is zero while the ledger has a record of the VM.
 	MissingSince time.Time `json:"missing_since,omitzero" level:"8"`
+	// Name is the VM's name, by which [MoveOverride] finds its successor. An override from a lower level gets it when
+	// the VM's record changes or is dropped.
+	Name string `json:"name,omitempty" level:"8"`
+	// FormerName is set if the VM was renamed after the latest change.
+	FormerName string `json:"former_name,omitempty" level:"8"`
 }
 
 // Protection is a requested change to a VM's protection.
@@ -46,6 +52,8 @@ type SetOverride struct {
 	Clear []string  `json:"clear,omitempty"`
 	By    string    `json:"by"`
 	At    time.Time `json:"at"`
+	// Name is the VM's name, in case the ledger has no record of it.
+	Name string `json:"name,omitempty" level:"8"`
 }
 
 // UnprotectVM ends a VM's protection. So that the definition is not lost, Host has confirmed that it
@@ -106,6 +114,9 @@ func (c SetOverride) apply(s *State, _ Position) error {
 	}
 	w.By, w.At = c.By, c.At
 	w.MissingSince = time.Time{}
+	if s.Level >= RulesLevel {
+		w.Name, w.FormerName = cmp.Or(s.VMName(c.VM), c.Name, w.Name), ""
+	}
 	s.Overrides[c.VM] = &w
 	return nil
 }

@@ -47,6 +47,7 @@ func (c RecordVM) apply(s *State, _ Position) error {
 	if vm == nil && len(s.Recorded) >= MaxVMs {
 		return reject("%d unprotected VMs are recorded, the limit", MaxVMs)
 	}
+	s.noteName(c.VM, c.Name)
 	if vm == nil {
 		vm = &VM{ID: c.VM, Unprotected: true, Phase: PhaseOwned, Epoch: s.MaxRemovedEpoch + 1}
 		s.addRecorded(vm)
@@ -81,6 +82,7 @@ func (c DropRecordedVM) apply(s *State, _ Position) error {
 	if vm.Owner != c.Host || vm.Definition.SHA != c.DefinitionSHA {
 		return reject("%s has changed meanwhile; try again", c.VM)
 	}
+	s.noteDeleted(vm)
 	s.dropRecorded(c.VM)
 	return nil
 }

@@ -63,10 +63,12 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 	stopped, _ := s.stoppedVMsLeftOn(c.Host)
 	for _, id := range stopped {
 		s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, s.VMs[id].Epoch)
+		s.noteDeleted(s.VMs[id])
 		delete(s.VMs, id)
 	}
-	for id, vm := range s.Recorded {
-		if vm.Owner == c.Host {
+	for _, id := range s.RecordedIDs() { // The order decides between two entries of a start_after that get one name.
+		if vm := s.Recorded[id]; vm.Owner == c.Host {
+			s.noteDeleted(vm)
 			s.dropRecorded(id)
 		}
 	}

@@ -183,6 +183,9 @@ func (s *State) mergeProtection(p *State) {
 		if old := s.Overrides[id]; old != nil {
 			override.Policy = old.Policy
 		}
+		if s.Level >= RulesLevel {
+			override.Name = w.Name
+		}
 		if s.Overrides == nil {
 			s.Overrides = map[haven.VMID]*Override{}
 		}

@@ -48,16 +48,18 @@ const (
 	vmsPerCommand = 1000
 )
 
-// overrideSweeper ends the overrides of deleted VMs.
+// overrideSweeper ends the overrides of deleted VMs, or passes them on to their successors.
 type overrideSweeper struct {
 	*stepContext
 
-	lastSweep time.Time
+	lastSweep  time.Time
+	lastSearch time.Time // for successors
 	// awaySince has the hypervisors that do not list their VMs, and the first sweep that found them so.
 	awaySince map[haven.HostID]time.Time
 }
 
 func (sw *overrideSweeper) step(s *ledger.State) {
+	sw.findSuccessors(s)
 	waited := sw.now.Sub(later(sw.firstStep, sw.lastSweep))
 	if s.Level < ledger.DeletedVMsLevel || waited < sweepEvery {
 		return
@@ -74,7 +76,7 @@ func (sw *overrideSweeper) step(s *ledger.State) {
 		switch {
 		case exists && w.Missing():
 			found = append(found, id)
-		case exists:
+		case exists, id == ledger.PlaceholderID(w.Name):
 		case w.Missing():
 			deleted = append(deleted, DeletedVM{ID: id, MissingSince: w.MissingSince, UsedAt: w.At})
 		case w.At.After(hostLeftAt): // The VM of an earlier override may be on the host that is away.
