@@ -162,7 +162,7 @@ func (a *app) tree() *cobra.Command {
 	oneOf(root, "output", outputFormats()...)
 	a.versionFlag(root)
 	root.SetFlagErrorFunc(explainFlag)
-	addGroup(root, "Daily use:", a.status(), a.dashboard(), a.hosts(), a.vms(), a.vm(), a.maintenance(), a.incidents(), a.downtime(), a.explain(), a.doctor())
+	addGroup(root, "Daily use:", a.status(), a.dashboard(), a.hosts(), a.vms(), a.vm(), a.rules(), a.maintenance(), a.incidents(), a.downtime(), a.explain(), a.doctor())
 	addGroup(root, "Operate the cluster:", a.fence(), a.arm(), a.disarm(), a.roll(), a.cluster(), a.host(), a.rebalance(), a.capacity(), a.plan(), a.drill(), a.events(), a.audit())
 	addGroup(root, "Set up and configure:", a.initCluster(), a.join(), a.reset(), a.config(), a.notify(), a.token(), a.nfs(), a.store(), a.backup(), a.restore())
 	addGroup(root, "Keys and internals:", a.pki(), a.keys(), a.members(), a.raft(), a.replay(), a.report())

@@ -99,18 +99,23 @@ func (a *app) askNewSecrets(ctx context.Context, d *draft) error {
 }
 
 func (a *app) readSettingsFile(path string) ([]byte, error) {
+	return a.readInput("the settings", path, client.MaxSettingsBytes)
+}
+
+// readInput reads at most limit bytes of a file or, if path is "-", of standard input.
+func (a *app) readInput(what, path string, limit int64) ([]byte, error) {
 	from := a.Stdin
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
-			return nil, fmt.Errorf("cannot read the settings: %w", err)
+			return nil, fmt.Errorf("cannot read %s: %w", what, err)
 		}
 		defer func() { _ = file.Close() }() // opened for reading
 		from = file
 	}
-	data, err := io.ReadAll(io.LimitReader(from, client.MaxSettingsBytes))
+	data, err := io.ReadAll(io.LimitReader(from, limit))
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the settings: %w", err)
+		return nil, fmt.Errorf("cannot read %s: %w", what, err)
 	}
 	return data, nil
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
-	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -116,16 +115,6 @@ func (a *app) explainNames(c *cobra.Command, args []string, err error) error {
 		return rewordedError{err.Error() + hint, err}
 	}
 	return err
-}
-
-// exists reports whether the agent has a host or VM, as noun selects, of this name. It costs less than names.
-func (t *target) exists(ctx context.Context, noun, name string) bool {
-	if noun == "host" {
-		_, found, _ := t.fetchHost(ctx, name)
-		return found
-	}
-	vms, _ := fetch[[]client.VMName](ctx, t, pathVMNames+"&name="+url.QueryEscape(name))
-	return slices.ContainsFunc(vms, func(v client.VMName) bool { return v.Name == name || string(v.VM) == name })
 }
 
 // names returns the names of the cluster's hosts, tokens or VMs, as noun selects. For VMs it also

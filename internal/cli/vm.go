@@ -2,16 +2,14 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain/suggest"
+	"github.com/haven-ha/haven/internal/config"
 )
 
 func (a *app) vm() *cobra.Command {
@@ -75,38 +73,21 @@ they are. docs/reference/vm-policies.md explains the fields.
   io_error=report|resume|restart      heartbeat=off|reset|restart
 
 An empty list, as in groups=, means none, whatever the definition says. A list
-may also be JSON. 'haven vm unset' clears a field.`,
+may also be JSON. TIMEOUT is in seconds, or a duration such as 5m. 'haven vm
+unset' clears a field, and 'haven rules' has the policies of all VMs.`,
 		Example: "  haven vm set web-1 priority=high groups=web/keep-apart/strict\n  haven vm set web-1 start_after=db-1/delay:60 --reason \"needs the database\"",
 	}
 	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
+	force := cmd.Flags().Bool("force", false, "accept hosts and VMs that do not exist yet, and a rule that contradicts another VM's")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		set, err := parsePolicy(args[1:])
 		if err != nil {
 			return usageError{err}
 		}
-		if err := a.changePolicy(cmd, f, args[0], client.VMAct{Set: set}); err != nil {
-			return err
-		}
-		for _, host := range slices.Concat(set.AllowedHosts, set.PreferredHosts) {
-			f.warnTypo(cmd.Context(), "host", string(host))
-		}
-		for _, after := range set.StartAfter {
-			f.warnTypo(cmd.Context(), "VM", after.VM)
-		}
-		return nil
+		return a.changePolicy(cmd, f, args[0], client.VMAct{Force: *force, Set: set})
 	}
 	return cmd
-}
-
-// warnTypo warns about a name that is unknown but close to a known one. A policy may name a future host or VM.
-func (t *target) warnTypo(ctx context.Context, noun, name string) {
-	if t.exists(ctx, noun, name) {
-		return
-	}
-	if known := t.names(ctx, noun); !slices.Contains(known, name) && suggest.Nearest(name, known) != "" {
-		t.a.warnf("the policy is saved, but %s", notFound(noun, name, known))
-	}
 }
 
 func (a *app) vmUnset() *cobra.Command {
@@ -125,7 +106,7 @@ definition, or the default, then applies.`,
 		}
 		for _, name := range fields {
 			if _, err := (haven.Policy{}).Without(name); err != nil {
-				return usagef("%s: %w", name, unknownField(name))
+				return usagef("%s: %w", name, config.UnknownPolicyField(name))
 			}
 		}
 		return a.changePolicy(cmd, f, args[0], client.VMAct{Clear: fields})

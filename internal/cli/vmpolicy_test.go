@@ -33,6 +33,10 @@ func TestPolicyWords(t *testing.T) {
 	if err != nil || got.AllowedHosts == nil || len(got.AllowedHosts) != 0 || len(got.Groups) != 1 || got.StartAfter[0].VM != "dns" {
 		t.Errorf("none, JSON and the short form: %+v, %v", got, err)
 	}
+	got, err = parsePolicy([]string{"start_after=db/delay:2m/5m"})
+	if want := []haven.StartAfter{{VM: "db", Ready: "delay:120", TimeoutS: 300}}; err != nil || !slices.Equal(got.StartAfter, want) {
+		t.Errorf("durations: %+v, %v", got.StartAfter, err)
+	}
 }
 
 func TestPolicyWordsRefused(t *testing.T) {
@@ -45,6 +49,8 @@ func TestPolicyWordsRefused(t *testing.T) {
 		"groups=web":                     "NAME/RULE",
 		"groups=[{":                      "JSON",
 		"start_after=a/running/soon":     "not a timeout",
+		"start_after=a/running/1500ms":   "not a timeout",
+		`start_after=[{"timeout":"5m"}]`: `unknown field "timeout"`,
 		"start_after=a/running/1/2":      "VM/READY",
 		"allowed_hosts=Not A Host":       "allowed_hosts",
 		"start_after=a/tcp:0":            "from 1 to",

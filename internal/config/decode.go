@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -288,7 +289,7 @@ func parseYAML(src *source) (*yaml.Node, *Problem) {
 		}
 	}
 	if root.Kind != yaml.MappingNode {
-		return fail(src.problem(pos{root.Line, root.Column}, "", "does not begin with a key", "write keys and values; start from the commented sample, haven.yaml"))
+		return fail(src.problem(pos{root.Line, root.Column}, "", "does not begin with a key", "write keys and values; "+src.startAdvice()))
 	}
 	if problem := expand(src, root); problem != nil {
 		return nil, problem
@@ -310,7 +311,11 @@ func firstInvalidUTF8(n *yaml.Node) *yaml.Node {
 }
 
 func noContent(src *source) Problem {
-	return src.problem(pos{}, "", "has no content", "start from the commented sample, haven.yaml")
+	return src.problem(pos{}, "", "has no content", src.startAdvice())
+}
+
+func (s *source) startAdvice() string {
+	return "start from " + cmp.Or(s.options.startFrom, "the commented sample, haven.yaml")
 }
 
 func syntaxProblem(src *source, err error) Problem {

@@ -26,6 +26,8 @@ type options struct {
 	storeTypes   []string
 	credentials  string
 	withoutCache bool
+	// startFrom says where to get a valid file, if this one is not a configuration.
+	startFrom string
 }
 
 // WithCredentials sets systemd's credentials directory for this service. Credential names are resolved

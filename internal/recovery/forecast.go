@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -73,6 +74,18 @@ func (p *Predictor) Forecaster(o PlanningInput, failed []haven.HostID) *Forecast
 	}
 	f.excerpt = p.s.Excerpt(f.affectsRestarts(p.s))
 	return f
+}
+
+// awaitedNames returns the names and UUIDs that the start_after fields of all VMs have.
+func awaitedNames(s *ledger.State) map[string]bool {
+	names := map[string]bool{}
+	for _, vm := range s.VMs {
+		for _, after := range s.DeclaredStartAfter(vm) {
+			names[after.VM] = true
+			names[strings.ToLower(after.VM)] = true // A UUID may be in capitals.
+		}
+	}
+	return names
 }
 
 // affectsRestarts returns a predicate for the VMs whose records the restarts would read. Any other VM affects them only

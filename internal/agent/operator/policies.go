@@ -2,12 +2,15 @@ package operator
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/rules"
 )
 
 // setPolicy stores an operator's policy override for one VM at the master, and returns the
@@ -20,8 +23,8 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if err := attributeRequest(&q.Act, c); err != nil {
 		return nil, err
 	}
-	if err := q.Set.Validate(); err != nil {
-		return nil, api.BadRequest(err)
+	if err := validatePolicy(q.Set); err != nil {
+		return nil, err
 	}
 	if !cm.d.Consensus.IsMaster() {
 		return cm.audit.forward(ctx, c, q)
@@ -34,7 +37,12 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if vm.Manager != "" && ledger.Protection(q.Protect) == ledger.ProtectYes {
 		return nil, api.Refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
 	}
-	override := ledger.SetOverride{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
+	if err := cm.refuseMistakes(vm.VM, q); err != nil {
+		return nil, err
+	}
+	override := ledger.SetOverride{
+		VM: vm.VM, Name: vm.Name, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now(),
+	}
 	commands := []ledger.Command{override}
 	if override.Protect == ledger.ProtectNo && vm.Reason == client.ReasonDefinitionLost {
 		commands = append(commands, cm.dropRecord(vm.VM)...)
@@ -52,6 +60,38 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	}
 	cm.d.Planner.PolicyChanged(ctx, vm.VM)
 	return cm.d.Views.VM(string(vm.VM))
+}
+
+// validatePolicy returns the answer to a request with invalid values, or nil.
+func validatePolicy(p haven.Policy) error {
+	var causes []client.ErrorCause
+	for _, e := range p.Errors() {
+		causes = append(causes, client.ErrorCause{Key: e.Field(), Text: e.Err.Error()})
+	}
+	if len(causes) == 0 {
+		return nil
+	}
+	return api.BadRequest(client.WithCauses(p.Validate(), causes...))
+}
+
+// refuseMistakes refuses a policy that names what does not exist or contradicts other VMs, unless the request is forced.
+func (cm *Commands) refuseMistakes(vm haven.VMID, q client.VMAct) error {
+	if q.Force {
+		return nil
+	}
+	var lines []string
+	var causes []client.ErrorCause
+	cm.d.Views.WithRules(func(_ *ledger.State, site *rules.Site) {
+		for _, p := range site.Mistakes(vm, q.Set) {
+			lines = append(lines, p.String())
+			causes = append(causes, client.ErrorCause{Key: p.Field, Text: p.Text, Advice: p.Advice(), Fields: []string{"force"}})
+		}
+	})
+	if len(causes) == 0 {
+		return nil
+	}
+	text := strings.Join(lines, "\n") + "\nNothing was changed. To save the policy as it is, add --force"
+	return api.Refused("%w", client.WithCauses(errors.New(text), causes...))
 }
 
 // awaitsDecision reports whether a VM waits for a start or a migration, which a change of its policy may allow.

@@ -20,7 +20,7 @@ import (
 
 // Routes returns all routes of the API, including those between agents.
 func (ap *API) Routes() []api.Route {
-	all := slices.Concat(ap.d.Peers.Routes(), ap.viewAndActionRoutes(), ap.fenceRoutes(), ap.vmRoutes(), ap.keyRoutes(),
+	all := slices.Concat(ap.d.Peers.Routes(), ap.viewAndActionRoutes(), ap.fenceRoutes(), ap.vmRoutes(), ap.rulesRoutes(), ap.keyRoutes(),
 		ap.raftRoutes(), ap.accessRoutes(), ap.eventRoutes(), ap.doctorRoutes(), ap.added)
 	for i := range all {
 		all[i] = ap.audit.withAudit(all[i])

@@ -141,6 +141,7 @@ func clusterAction(route, name string, d details) action {
 		"arm":                 {"arm", "armed", "recovery"},
 		"disarm":              {"disarm", "disarmed", disarm},
 		"fence/cap/reset":     {"reset", "reset", "the power-off limit"},
+		"rules":               {"apply", "applied", "a file of rules" + formatIfSet(" to %s", d.Change)},
 		"notify/test":         {"send", "sent", "a test notification"},
 		"drill":               {"run", "ran", "a drill" + formatIfSet(" of %s", d.Name)},
 		"report":              {"collect", "collected", "a bug report"},

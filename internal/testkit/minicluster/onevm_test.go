@@ -191,7 +191,7 @@ func (s *site) noAnswerIsOlderThanThePolicy(t *testing.T) {
 	for _, vm := range []string{"vm1", "vm2"} {
 		s.set(t, vm, client.VMAct{Clear: []string{"groups"}})
 	}
-	nowhere := client.VMAct{Set: haven.Policy{AllowedHosts: []haven.HostID{s.Hosts()[0].ID, "absent"}}}
+	nowhere := client.VMAct{Force: true, Set: haven.Policy{AllowedHosts: []haven.HostID{s.Hosts()[0].ID, "absent"}}}
 	if answer := s.set(t, "vm1", nowhere); answer.Failover != client.FailoverBlocked || len(answer.Problems) != 1 {
 		t.Errorf("with no other host allowed: %s, %q", answer.Failover, answer.Problems)
 	}

@@ -101,6 +101,7 @@ var asked = map[string]string{
 	"POST /v1/cluster/shutdown":             `{"by":"alice","dry_run":true}`,
 	"POST /v1/cluster/start":                ``,
 	"POST /v1/vms/{vm}/policy":              `{"by":"alice","set":{"priority":"high"}}`,
+	"POST /v1/rules":                        `{"by":"alice","file":"dm1zOiB7fQ==","dry_run":true,"prune":true}`, // vms: {}
 	// These have nothing to do here. They answer with a problem.
 	"POST /v1/hosts/{host}/confirm-dead":  ``,
 	"POST /v1/hosts/{host}/fence/release": ``,

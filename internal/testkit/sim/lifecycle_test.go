@@ -327,7 +327,7 @@ func TestLifecycleSurvivesInterruptions(t *testing.T) {
 
 func TestVMSetPrintsTheNewReadiness(t *testing.T) {
 	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
-		d.expect("haven vm set {vm} allowed_hosts={host},absent", cli.ExitOK, "Failover:? not ready")
+		d.expect("haven vm set {vm} allowed_hosts={host},absent --force", cli.ExitOK, "Failover:? not ready")
 		d.expect("haven vm unset {vm} allowed_hosts", cli.ExitOK, "Failover:? ready")
 		d.expect("haven vm set {vm} priority=off", cli.ExitOK, "!Failover:? ready")
 	})

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/vmrestart/nova"
 )
@@ -17,6 +18,14 @@ func TestConfigurationExamples(t *testing.T) {
 			switch {
 			case m[1] == "yaml", m[1] == "yaml local": // test/cli applies them to a cluster.
 			case m[1] == "yaml haven.yaml" && page == "docs/reference/install.md": // TestInstallConfiguration
+			case m[1] == "yaml rules.yaml":
+				rules, err := config.ParseRules(page, []byte(m[2]))
+				if err == nil {
+					err = rules.Err()
+				}
+				if err != nil {
+					t.Error(err)
+				}
 			case m[1] == "yaml clouds.yaml":
 				clouds++
 				if _, err := nova.New(nova.Config{Clouds: []byte(m[2]), Dial: netx.Offline{}.DialContext}); err != nil {

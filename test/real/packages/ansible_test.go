@@ -107,11 +107,34 @@ func TestAnsible(t *testing.T) {
 	c.play("--check", true, `(kvm-0\d +: ok=\d+ +changed=0 .*\n){3}`)
 	c.play("--limit kvm-02 -e haven_cluster=test", false, "member of cluster prod, not test")
 
+	rulesAreApplied(c)
 	laterHostJoins(c)
 	if now := c.processes("kvm-01", "kvm-02", "kvm-03"); now != running {
 		t.Errorf("a service has restarted:\n%s\nbefore:\n%s", now, running)
 	}
 	c.nothingIsLeft()
+}
+
+// rulesAreApplied gives the role rules as a file, and then the same ones as a variable.
+func rulesAreApplied(c *controller) {
+	c.t.Helper()
+	const changed, unchanged = `kvm-01 +: ok=\d+ +changed=1 `, `kvm-01 +: ok=\d+ +changed=0 `
+	const fromFile = "--limit kvm-01 -e @from-file.yml"
+	first := c.hosts["kvm-01"]
+	c.startGuest("kvm-02")
+	first.comes("haven vm show db1")
+	c.write("from-file.yml", `haven_rules: "{{ lookup('file', '`+c.dir+`/rules.yaml') }}"`)
+	c.write("rules.yaml", "vms:\n  db1: {priority: off, preferred_hosts: [kvm-2]}\n")
+	c.play(fromFile, false, `stdin:2:\d+: vms.db1.preferred_hosts: there is no host`)
+	c.write("rules.yaml", "vms:\n  db1: {priority: off, preferred_hosts: [kvm-02]}\n")
+	c.play(fromFile+" --check", true, changed, `"field": "preferred_hosts"`)
+	first.run("haven rules | grep 'No VM has a rule'")
+	c.play(fromFile, true, changed)
+	first.run("haven rules | grep -E '^priority +db1 +off'")
+	c.write("inline.yml", "haven_rules:\n  vms:\n    db1: {priority: off, preferred_hosts: [kvm-02]}\n")
+	c.play("--limit kvm-01 -e @inline.yml", true, unchanged)
+	c.write("rules.yaml", "")
+	c.play(fromFile, false, "has no content")
 }
 
 // nothingIsLeft looks for secrets and the role's temporary files on the hosts.

@@ -41,6 +41,16 @@ func (pl *Planner) PolicyChanged(ctx context.Context, vm haven.VMID) {
 	pl.policyChanges.Add(1)
 }
 
+// PoliciesChanged is like PolicyChanged, for any number of VMs.
+func (pl *Planner) PoliciesChanged(ctx context.Context) {
+	if m := pl.readyTerm(); m != nil {
+		ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
+		defer cancel()
+		pl.d.Survey.Round(ctx, m, nil)
+	}
+	pl.policyChanges.Add(1)
+}
+
 // planEachFailure plans for the failure of each host. It returns the time spent computing, without
 // the wait for other hosts.
 func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Duration {

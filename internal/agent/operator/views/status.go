@@ -84,11 +84,11 @@ func (vw *Views) FullStatus() client.Status {
 				st.Incidents++
 			}
 		}
-		st.Policies = policyProblems(s)
 		st.PowerDowns = vw.PowerDowns(s)
 		st.Level, st.Upgrade = s.Level, consensus.UpgradeStatus(s)
 		st.PlannedWork, shutDown = rollout.Status(s), s.Shutdown.Active()
 	})
+	st.Policies = vw.policyWarnings()
 	st.Timers = vw.timers(j, time.Now())
 	st.Certificates = vw.certificateWarnings(time.Now())
 	st.Rebalance = vw.d.Rebalance()
@@ -208,18 +208,6 @@ func (vw *Views) HeldHosts(s *ledger.State, j *detect.Result) (out []client.Held
 		}
 	}
 	return out
-}
-
-// policyProblems returns as many policy problems as fit in a status.
-func policyProblems(s *ledger.State) (all []string) {
-	const room = 20
-	for i, p := range recovery.PolicyProblems(s) {
-		if i == room {
-			break
-		}
-		all = append(all, p.Name+": "+p.Why)
-	}
-	return all
 }
 
 // PowerDowns returns how much of fencing.limit is used.

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/failover"
+	"github.com/haven-ha/haven/internal/recovery/rules"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -113,8 +114,8 @@ func (vw *Views) VM(name string) (any, error) {
 		if w := s.Overrides[vm.VM]; w != nil {
 			out.Override = &client.VMOverride{Protect: w.Protect, Policy: w.Policy, By: w.By, At: w.At}
 		}
-		out.Problems = recovery.PolicyProblemsOf(s, vm.VM)
 	})
+	vw.WithRules(func(_ *ledger.State, site *rules.Site) { out.Problems = site.ProblemsOf(vm.VM) })
 	return out, nil
 }
 

@@ -23,6 +23,10 @@ haven_bmc_own_account: false
 haven_add_args: []
 haven_join_args: []
 
+# The VMs.
+haven_rules: null
+haven_rules_args: []
+
 # The packages.
 haven_package_dir: ""
 haven_package_manager: "{{ ansible_facts.pkg_mgr }}"

@@ -45,3 +45,9 @@
   when:
     - inventory_hostname == haven_newcomer
     - haven_inviter in ansible_play_hosts or not haven_create
+
+- name: Make the rules of the VMs match
+  ansible.builtin.include_tasks: rules.yml
+  when:
+    - haven_rules is not none
+    - haven_inviter in ansible_play_hosts or not haven_create

@@ -7,7 +7,7 @@
     quiet: true
   any_errors_fatal: true
   vars:
-    haven_rules:
+    haven_checks:
       - broken: "{{ not haven_cluster }}"
         text: Set haven_cluster to the name of the cluster.
       - broken: "{{ not haven_is_witness and not haven_store }}"
@@ -24,6 +24,6 @@
         text: Set haven_lease to true or false.
       - broken: "{{ haven_hosts is string or inventory_hostname not in haven_hosts }}"
         text: Put this host into the group haven, or set haven_hosts to a list of all hosts of its cluster.
-      - broken: "{{ [haven_init_args, haven_add_args, haven_join_args] | select('string') | list | length > 0 }}"
-        text: Give haven_init_args, haven_add_args and haven_join_args as lists.
-    haven_mistakes: "{{ haven_rules | selectattr('broken') | map(attribute='text') | list }}"
+      - broken: "{{ [haven_init_args, haven_add_args, haven_join_args, haven_rules_args] | select('string') | list | length > 0 }}"
+        text: Give haven_init_args, haven_add_args, haven_join_args and haven_rules_args as lists.
+    haven_mistakes: "{{ haven_checks | selectattr('broken') | map(attribute='text') | list }}"

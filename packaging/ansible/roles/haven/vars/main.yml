@@ -14,5 +14,8 @@ haven_package_suffix: >-
 # In the order of their installation.
 haven_packages: [haven-cli, haven]
 
+# In check mode, the hosts and VMs that the rules name may not be in the cluster yet.
+haven_rules_wait: "{{ ansible_check_mode and (haven_create or haven_newcomers | length > 0) }}"
+
 # The exit code of the probe on a host that belongs to no cluster.
 haven_no_cluster: 99
