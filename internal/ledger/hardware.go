@@ -24,15 +24,21 @@ const (
 type Hardware struct {
 	// Revision counts the changes, so that a master and an operator do not overwrite each other's.
 	Revision uint64 `json:"revision,omitempty"`
-	// Good has the parts that have read good, sorted. Supplies also names the power supplies among them, because
-	// some BMCs no longer list one that is pulled out.
-	Good     map[haven.PartKind][]PartHash `json:"good,omitempty"`
-	Supplies []string                      `json:"supplies,omitempty"`
+	// Good has the parts that have read good. Supplies also names the power supplies among them, because some BMCs
+	// no longer list one that is pulled out.
+	Good     []PartsOfKind `json:"good,omitempty"`
+	Supplies []string      `json:"supplies,omitempty"`
 	// Faults and Ended are oldest first.
 	Faults []Fault      `json:"faults,omitempty"`
 	Ended  []EndedFault `json:"ended,omitempty"`
 	// Emptying is set while the host's VMs are to migrate away; see [Host.IsBeingEmptied].
 	Emptying *Emptying `json:"emptying,omitempty"`
+}
+
+// PartsOfKind lists parts of one kind, sorted.
+type PartsOfKind struct {
+	Kind  haven.PartKind `json:"kind"`
+	Parts []PartHash     `json:"parts"`
 }
 
 // PartHash identifies a part of one host. A server can have hundreds, so the ledger does not keep their names.
@@ -107,9 +113,19 @@ func (hw Hardware) Degree() (worst haven.Degree) {
 	return worst
 }
 
+// GoodOf returns the parts of a kind that have read good, sorted.
+func (hw Hardware) GoodOf(kind haven.PartKind) []PartHash {
+	for _, good := range hw.Good {
+		if good.Kind == kind {
+			return good.Parts
+		}
+	}
+	return nil
+}
+
 // WasGood reports whether a part has ever read good.
 func (hw Hardware) WasGood(kind haven.PartKind, part PartHash) bool {
-	_, found := slices.BinarySearch(hw.Good[kind], part)
+	_, found := slices.BinarySearch(hw.GoodOf(kind), part)
 	return found
 }
 
@@ -166,8 +182,8 @@ func (c RecordHardware) apply(s *State, _ Position) error {
 	case next.Emptying != nil && !slices.ContainsFunc(next.Faults, Fault.MovesVMs):
 		return reject("no fault of %s is a reason to empty it", c.Host)
 	}
-	for _, parts := range next.Good {
-		if len(parts) > MaxGoodOfKind || !slices.IsSorted(parts) {
+	for _, good := range next.Good {
+		if len(good.Parts) > MaxGoodOfKind || !slices.IsSorted(good.Parts) {
 			return reject("the parts of %s are not sorted, or are more than %d of one kind", c.Host, MaxGoodOfKind)
 		}
 	}

@@ -20,7 +20,7 @@ func overheats(host haven.HostID, revision uint64) RecordHardware {
 	fan.AcknowledgedBy = "ann"
 	return RecordHardware{Host: host, At: stamp, Hardware: Hardware{
 		Revision: revision,
-		Good:     map[haven.PartKind][]PartHash{haven.PartTemperature: {hot.Hash()}, haven.PartPowerSupply: {supply.Hash()}},
+		Good:     []PartsOfKind{{haven.PartTemperature, []PartHash{hot.Hash()}}, {haven.PartPowerSupply, []PartHash{supply.Hash()}}},
 		Supplies: []string{"PS1"},
 		Faults:   []Fault{hot, supply, fan},
 		Ended:    []EndedFault{{Part: 7, At: stamp, Emptied: true}},

@@ -1,7 +1,6 @@
 package hardware
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/haven-ha/haven"
@@ -45,12 +44,12 @@ func (e evaluation) next() ledger.Hardware {
 // noteGood remembers that a part works.
 func noteGood(hw *ledger.Hardware, o *observation) {
 	kind := o.part.Kind
-	i, known := slices.BinarySearch(hw.Good[kind], o.hash)
-	if len(hw.Good[kind]) >= ledger.MaxGoodOfKind {
+	i, known := slices.BinarySearch(hw.GoodOf(kind), o.hash)
+	if len(hw.GoodOf(kind)) >= ledger.MaxGoodOfKind {
 		return
 	}
 	if !known {
-		setGood(hw, kind, slices.Insert(slices.Clone(hw.Good[kind]), i, o.hash))
+		setGood(hw, kind, slices.Insert(slices.Clone(hw.GoodOf(kind)), i, o.hash))
 	}
 	if kind == haven.PartPowerSupply && !slices.Contains(hw.Supplies, o.part.Name) {
 		hw.Supplies = append(slices.Clone(hw.Supplies), o.part.Name)
@@ -59,8 +58,8 @@ func noteGood(hw *ledger.Hardware, o *observation) {
 
 // forgetGood makes a part's slot an empty one.
 func forgetGood(hw *ledger.Hardware, source haven.PartSource, p haven.Part) {
-	if i, known := slices.BinarySearch(hw.Good[p.Kind], ledger.HashOfPart(source, p)); known {
-		setGood(hw, p.Kind, slices.Delete(slices.Clone(hw.Good[p.Kind]), i, i+1))
+	if i, known := slices.BinarySearch(hw.GoodOf(p.Kind), ledger.HashOfPart(source, p)); known {
+		setGood(hw, p.Kind, slices.Delete(slices.Clone(hw.GoodOf(p.Kind)), i, i+1))
 	}
 	if i := slices.Index(hw.Supplies, p.Name); i >= 0 && p.Kind == haven.PartPowerSupply {
 		hw.Supplies = orNil(slices.Delete(slices.Clone(hw.Supplies), i, i+1))
@@ -68,10 +67,8 @@ func forgetGood(hw *ledger.Hardware, source haven.PartSource, p haven.Part) {
 }
 
 func setGood(hw *ledger.Hardware, kind haven.PartKind, parts []ledger.PartHash) {
-	all := map[haven.PartKind][]ledger.PartHash{}
-	maps.Copy(all, hw.Good)
-	all[kind] = parts
-	hw.Good = all
+	others := slices.DeleteFunc(slices.Clone(hw.Good), func(good ledger.PartsOfKind) bool { return good.Kind == kind })
+	hw.Good = append(others, ledger.PartsOfKind{Kind: kind, Parts: parts})
 }
 
 // forgetRenamedSupplies drops the old names once the BMC lists only power supplies with new ones.
@@ -199,7 +196,7 @@ func (e evaluation) endsHost(hw *ledger.Hardware, kind haven.PartKind) bool {
 			lost++
 		}
 	}
-	return 2*lost > len(hw.Good[kind])
+	return 2*lost > len(hw.GoodOf(kind))
 }
 
 // decideEmptying begins or ends the emptying of the host. It begins only while a part still reads as failed. It

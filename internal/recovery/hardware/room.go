@@ -39,7 +39,7 @@ func surveyRoom(s *ledger.State, running map[haven.HostID]*runningHost) room {
 		for id, h := range s.Hosts {
 			onset, confirmed := troubleOf(h.Hardware, running[id], kind)
 			suspected := !onset.IsZero()
-			if suspected || (len(h.Hardware.Good[kind]) > 0 && !h.ConfirmedOff()) {
+			if suspected || (len(h.Hardware.GoodOf(kind)) > 0 && !h.ConfirmedOff()) {
 				sp.hosts++
 			}
 			if suspected {

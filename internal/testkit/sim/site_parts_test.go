@@ -31,7 +31,7 @@ func (s site) playWithParts(play func(site)) {
 	p := &siteParts{site: s, check: s.checkParts()}
 	defer p.check.stop()
 	p.r = rand.New(rand.NewPCG(s.seed, 0xfa17))
-	hasBMCs := len(p.hardwareOf(p.At(1)).Good[haven.PartFan]) > 0
+	hasBMCs := len(p.hardwareOf(p.At(1)).GoodOf(haven.PartFan)) > 0
 	switch kind := p.r.IntN(8); {
 	case kind < 2:
 		p.partsFail(hasBMCs)
