@@ -51,11 +51,21 @@ func ReadParts(ctx context.Context, d Driver) ([]haven.Part, error) {
 }
 
 // CleanParts bounds parts whose text comes from firmware, and makes it printable. Parts with the same kind and
-// name are numbered in their order.
+// name are numbered in their order. If no part of a kind is present, its absent ones become unknown: a running
+// host has not lost them all, but a BMC that is starting says so.
 func CleanParts(parts []haven.Part) []haven.Part {
 	clean := make([]haven.Part, 0, min(len(parts), MaxParts))
 	taken := map[haven.Part]bool{}
+	present := map[haven.PartKind]bool{}
+	for _, p := range parts {
+		if p.State != haven.PartAbsent && p.State != haven.PartUnknown {
+			present[p.Kind] = true
+		}
+	}
 	for _, p := range parts[:cap(clean)] {
+		if p.State == haven.PartAbsent && !present[p.Kind] {
+			p.State = haven.PartUnknown
+		}
 		name := cmp.Or(printable(p.Name, maxPartName), "unnamed")
 		p.Name, p.Detail = name, printable(p.Detail, maxPartDetail)
 		for n := 2; taken[haven.Part{Kind: p.Kind, Name: p.Name}]; n++ {

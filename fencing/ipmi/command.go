@@ -44,16 +44,35 @@ func (s *session) query(ctx context.Context, req request, limit time.Duration) (
 	return result(res, err)
 }
 
-// send adds a request to waiting, sends it, and returns the first answer to any request in waiting. It ignores
-// every datagram that is not encrypted, authentic and of this session.
+// askAboutSensors sends a request of a reading of the sensors. Such requests take turns with the sequence numbers
+// that no other command uses. So they never use up a held session, and no answer to them can pass as a power
+// reading (P2).
+func (s *session) askAboutSensors(ctx context.Context, req request, lun uint8, timeout time.Duration) (types.IPMIResponse, error) {
+	s.sensorRequests++
+	number := commandsMax + 1 + uint8(s.sensorRequests%sensorSequences)
+	packet, err := s.packet(req, number, lun)
+	if err != nil {
+		return types.IPMIResponse{}, err
+	}
+	defer func(slowest time.Duration) { s.slowest = slowest }(s.slowest) // It sets the timeouts of power readings.
+	return s.await(ctx, packet, timeout, pendingRequests{number: req.Command()})
+}
+
+// send adds a request to waiting, sends it, and returns the first answer to any request in waiting.
 func (s *session) send(ctx context.Context, req request, timeout time.Duration, waiting pendingRequests) (types.IPMIResponse, error) {
-	var res types.IPMIResponse
 	packet, err := s.nextPacket(req)
 	if err != nil {
-		return res, err
+		return types.IPMIResponse{}, err
 	}
 	waiting[s.requests] = req.Command()
-	err = s.exchange(ctx, packet, timeout, func(p []byte) bool {
+	return s.await(ctx, packet, timeout, waiting)
+}
+
+// await sends a packet, and returns the first answer to any request in waiting. It ignores every datagram that is
+// not encrypted, authentic and of this session.
+func (s *session) await(ctx context.Context, packet []byte, timeout time.Duration, waiting pendingRequests) (types.IPMIResponse, error) {
+	var res types.IPMIResponse
+	err := s.exchange(ctx, packet, timeout, func(p []byte) bool {
 		plain, ok := s.unseal(p)
 		if res = (types.IPMIResponse{}); !ok || res.Unpack(plain) != nil {
 			return false

@@ -94,6 +94,7 @@ type Driver struct {
 	addr   netip.AddrPort
 	suites []suite // in the order in which they are proposed
 	slot   *slot.Slot[session]
+	parts  partReader
 
 	mu              sync.Mutex
 	firstSuite      suite         // the suite to propose first
@@ -105,8 +106,9 @@ type Driver struct {
 }
 
 var (
-	_ fencing.Driver = (*Driver)(nil)
-	_ fencing.Lamp   = (*Driver)(nil)
+	_ fencing.Driver     = (*Driver)(nil)
+	_ fencing.Lamp       = (*Driver)(nil)
+	_ fencing.PartReader = (*Driver)(nil)
 )
 
 // New validates the configuration and returns a driver. It does not contact the device.

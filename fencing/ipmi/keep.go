@@ -61,7 +61,9 @@ func (d *Driver) keepOrLogout(ctx context.Context, ses *session, err error) {
 	d.keptLastSession = keep
 	length := max(slot.Linger, time.Until(d.heldUntil))
 	d.mu.Unlock()
-	if keep {
+	wanted := d.cfg.KeepSession && ses.wantedSoon
+	ses.wantedSoon = false
+	if keep || wanted {
 		d.slot.Keep(ses, length)
 	} else {
 		logout(ctx, ses)

@@ -32,6 +32,8 @@ const (
 	// commandsMax bounds the commands of a session, so that no request
 	// sequence number is used twice in it and no reply can be replayed.
 	commandsMax = 60
+	// sensorSequences is how many sequence numbers are left above commandsMax; see askAboutSensors.
+	sensorSequences = 3
 )
 
 // errNoResponse is returned when no valid response arrives within the packet
@@ -100,9 +102,11 @@ type session struct {
 	k1, k2           []byte
 	sequence         uint32
 	requests         uint8
+	sensorRequests   uint
 	slowest          time.Duration // longest response time so far
 	buf              [packetMax]byte
 
+	wantedSoon        bool // the present call asks to keep the session, even if its login was quick
 	opened            time.Time
 	loginTook         time.Duration
 	credentialsDigest [sha256.Size]byte // digest of the credentials
@@ -313,12 +317,18 @@ func (s *session) nextPacket(req request) ([]byte, error) {
 		return nil, errors.New("session has reached its command limit")
 	}
 	s.requests++
+	return s.packet(req, s.requests, 0)
+}
+
+// packet builds the packet of a request with the given request sequence number, for one of the BMC's logical units.
+func (s *session) packet(req request, number, lun uint8) ([]byte, error) {
 	s.sequence++
 	msg := types.IPMIRequest{
 		ResponderAddr:     protocol.BMCAddr,
 		NetFn:             req.Command().NetFn,
 		RequesterAddr:     remoteConsole,
-		RequesterSequence: s.requests,
+		ResponderLUN:      lun,
+		RequesterSequence: number,
 		Command:           req.Command().ID,
 		CommandData:       req.Pack(),
 	}

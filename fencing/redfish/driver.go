@@ -16,6 +16,7 @@
 package redfish
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/hex"
@@ -107,7 +108,8 @@ type Driver struct {
 	addr netip.AddrPort
 	pin  []byte
 
-	slot *slot.Slot[session]
+	slot  *slot.Slot[session]
+	parts partReader
 
 	mu         sync.Mutex
 	systemPath string // path of the only system, once it is known
@@ -116,8 +118,9 @@ type Driver struct {
 }
 
 var (
-	_ fencing.Driver = (*Driver)(nil)
-	_ fencing.Lamp   = (*Driver)(nil)
+	_ fencing.Driver     = (*Driver)(nil)
+	_ fencing.Lamp       = (*Driver)(nil)
+	_ fencing.PartReader = (*Driver)(nil)
 )
 
 // New validates the configuration and returns a driver. It does not contact the device.
@@ -347,14 +350,16 @@ func (d *Driver) patch(ctx context.Context, s *session, path, etag string, body 
 	return err
 }
 
+// knownSystem returns the path of the computer system, or "" if that has to be discovered.
+func (d *Driver) knownSystem() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return cmp.Or(d.cfg.System, d.systemPath)
+}
+
 // system reads the computer system.
 func (d *Driver) system(ctx context.Context, s *session) (*system, error) {
-	path := d.cfg.System
-	if path == "" {
-		d.mu.Lock()
-		path = d.systemPath
-		d.mu.Unlock()
-	}
+	path := d.knownSystem()
 	known := path != ""
 	if !known {
 		var err error

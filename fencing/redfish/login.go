@@ -156,10 +156,12 @@ func (d *Driver) keepOrLogout(s *session) {
 	d.mu.Lock()
 	slow := s.slowLogin || d.slowLogout
 	d.mu.Unlock()
+	wanted := s.wantedSoon
+	s.wantedSoon = false
 	switch {
 	case s.token == "":
 		s.close()
-	case d.cfg.KeepSession && slow:
+	case d.cfg.KeepSession && (slow || wanted):
 		s.close()
 		d.slot.Keep(s, slot.Linger)
 	default:

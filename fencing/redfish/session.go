@@ -50,6 +50,7 @@ type session struct {
 	slowLogin   bool
 	undeletable bool // the BMC refused the logout, or named no path for it
 	status      int  // HTTP status of the last response
+	wantedSoon  bool // this call asks to keep the session, even if its login was quick
 	commandSent bool // a command may have been sent in this call
 
 	conn   net.Conn
