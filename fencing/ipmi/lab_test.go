@@ -34,7 +34,7 @@ func simulator(t *testing.T, kg []byte) *ipmitest.Sim {
 			{Name: "haven", Password: secret, Privilege: ipmitest.Operator},
 			{Name: "viewer", Password: secret, Privilege: ipmitest.User},
 		},
-		GUID: guid, KG: kg,
+		GUID: guid, KG: kg, Sensors: simSensors(45, 6000, ipmitest.SupplyPresent),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -218,6 +218,41 @@ func TestLabIPMITool(t *testing.T) {
 			}
 			wantPower(t, d, haven.PowerOff)
 			tool(suite, "chassis", "power", "on")
+		}
+	}
+}
+
+func simSensors(celsius, rpm int, supply uint16) []ipmitest.Sensor {
+	return []ipmitest.Sensor{
+		ipmitest.Temperature("CPU", celsius), ipmitest.Fan("Fan", rpm),
+		ipmitest.PowerSupply("PS1", ipmitest.SupplyPresent), ipmitest.PowerSupply("PS2", supply),
+	}
+}
+
+// TestLabSensors compares the driver's readings of ipmi_sim's sensors with those of ipmitool.
+func TestLabSensors(t *testing.T) {
+	s := simulator(t, nil)
+	d := driver(t, s.Addr, func(c *ipmi.Config) { c.Suites = []int{3} })
+	for _, tt := range []struct {
+		sensors    []ipmitest.Sensor
+		want, tool string
+	}{
+		{simSensors(45, 6000, ipmitest.SupplyPresent), "CPU=ok Fan=ok PS1=ok PS2=ok", `CPU .* ok .* 45 degrees.*\nFan .* ok .* 6000 RPM`},
+		{simSensors(85, 800, 0), "CPU=warning Fan=warning PS1=ok PS2=absent", `CPU .* unc .* 85 degrees.*\nFan .* lnc .* 800 RPM`},
+		{simSensors(98, 0, ipmitest.SupplyPresent|ipmitest.SupplyInputLost), "CPU=critical Fan=critical PS1=ok PS2=critical", `(?s)CPU .* ucr .*Fan .* lcr .*AC lost`},
+		{simSensors(45, 6000, ipmitest.SupplyPresent), "CPU=ok Fan=ok PS1=ok PS2=ok", `CPU .* ok .*\nFan .* ok `},
+	} {
+		if err := s.SetSensors(tt.sensors...); err != nil {
+			t.Fatal(err)
+		}
+		poll, deadline := time.Tick(100*time.Millisecond), time.Now().Add(10*time.Second)
+		for got := ""; got != tt.want; <-poll { // ipmi_sim polls its files.
+			if got = states(readParts(t, d)); time.Now().After(deadline) {
+				t.Fatalf("parts are %s, want %s", got, tt.want)
+			}
+		}
+		if out := ipmitool(t, s.Addr, "3", "sdr", "elist"); !regexp.MustCompile(tt.tool).MatchString(out) {
+			t.Errorf("ipmitool shows\n%swant %s", out, tt.tool)
 		}
 	}
 }

@@ -17,6 +17,8 @@ import (
 const (
 	// resourcesMax bounds the resources of one reading, and so its requests. The rest is left out.
 	resourcesMax = 1024
+	// readingBytesMax bounds their total size in the same way.
+	readingBytesMax = 16 << 20
 	// pagesMax bounds the pages of one collection.
 	pagesMax = 16
 )
@@ -31,6 +33,7 @@ type cached struct {
 	err     error
 	reading int // the number of the reading that fetched it last
 	fetched time.Time
+	size    int // of the answer, in bytes
 }
 
 // mayExist reports whether the resource failed for now. Its parts must then not be sought elsewhere, under other names.
@@ -45,6 +48,7 @@ type walk struct {
 	visited map[string]bool
 	until   time.Time // no request but the first begins later
 	sent    bool
+	bytes   int // of the visited resources
 	// err has stopped the walk. All resources are empty from then on.
 	err error
 }
@@ -53,10 +57,19 @@ type walk struct {
 // Otherwise it fetches it. A link that is missing or invalid gives an empty resource.
 func (w *walk) get(ctx context.Context, ref string, maxAge time.Duration) cached {
 	path, ok := pagePath(ref)
-	if !ok || w.err != nil || (!w.visited[path] && len(w.visited) >= resourcesMax) {
+	first, full := !w.visited[path], len(w.visited) >= resourcesMax || w.bytes >= readingBytesMax
+	if !ok || w.err != nil || (first && full) {
 		return cached{}
 	}
 	w.visited[path] = true
+	c := w.cachedOrFetched(ctx, path, maxAge)
+	if first {
+		w.bytes += c.size
+	}
+	return c
+}
+
+func (w *walk) cachedOrFetched(ctx context.Context, path string, maxAge time.Duration) cached {
 	r := w.reader
 	old := r.cache[path]
 	if old != nil {
@@ -73,6 +86,7 @@ func (w *walk) get(ctx context.Context, ref string, maxAge time.Duration) cached
 	}
 	if c.err != nil && old != nil {
 		c.resource, c.known = old.resource, old.known
+		c.size = old.size
 	}
 	r.cache[path] = &c
 	return c
@@ -97,7 +111,7 @@ func (w *walk) fetch(ctx context.Context, path string) cached {
 		if _, wrongType := errors.AsType[*json.UnmarshalTypeError](err); err != nil && !wrongType {
 			c.err = fmt.Errorf("%w: the response is not valid JSON", fencing.ErrBusy)
 		}
-		c.known = c.err == nil
+		c.known, c.size = c.err == nil, len(res.body)
 	case ctx.Err() != nil, errors.Is(err, fencing.ErrUnreachable), errors.Is(err, ErrCertificate), w.session.status == http.StatusUnauthorized:
 		w.err = err
 	}

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/test/lab/gobmc"
 )
 
@@ -36,7 +37,7 @@ esac
 const simEmulator = `mc_setbmc 0x20
 mc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02 persist_sdr
 sel_enable 0x20 1000 0x0a
-mc_enable 0x20
+%smc_enable 0x20
 `
 
 const simLAN = `name "%[1]s"
@@ -91,8 +92,14 @@ func (s *spec) prepareBMC(h HostInfo) error {
 	}
 	script := filepath.Join(dir, "chassis")
 	guid := strings.ReplaceAll(h.UUID, "-", "")
+	if s.BMC == BMCRedfish {
+		if err := s.prepareRedfish(h); err != nil {
+			return err
+		}
+	}
 	return errors.Join(
-		os.WriteFile(filepath.Join(dir, "sim.emu"), []byte(simEmulator), 0o600),
+		s.setTemperature(h.Name, normalTemperature),
+		os.WriteFile(filepath.Join(dir, "sim.emu"), fmt.Appendf(nil, simEmulator, ipmitest.SimCommands(dir, ipmiSensors(normalTemperature))), 0o600),
 		os.WriteFile(filepath.Join(dir, "lan.conf"), fmt.Appendf(nil, simLAN, h.Name, h.BMCAddress, bmcPort, guid,
 			script, h.BMCAdmin, h.BMCAdminSecret, h.BMCUser, h.BMCPassword), 0o600),
 		os.WriteFile(script, fmt.Appendf(nil, simScript, s.slowFile(h.Name), s.hostCgroup(h.Name),
@@ -168,8 +175,11 @@ func (s *spec) bmcOff(ctx context.Context, host string, unplug bool) error {
 	return errors.Join(group.waitEmpty(ctx), group.thaw())
 }
 
-// pingBMC sends an RMCP presence ping and says whether a pong came back.
+// pingBMC sends an RMCP presence ping and says whether a pong came back. A [BMCRedfish] gets a connection instead.
 func (s *spec) pingBMC(ctx context.Context, h HostInfo) bool {
+	if s.BMC == BMCRedfish {
+		return s.redfishListens(ctx, h)
+	}
 	conn, err := dialIn(ctx, s.netnsPath(bmcNS(h.Name)), "udp", net.JoinHostPort(h.BMCAddress, bmcPort))
 	if err != nil {
 		return false
@@ -185,7 +195,7 @@ func (s *spec) pingBMC(ctx context.Context, h HostInfo) bool {
 	return err == nil && n > 8 && answer[8] == 0x40
 }
 
-// runBMC is the main function of a [BMCGo] process.
+// runBMC is the main function of a [BMCGo] or [BMCRedfish] process.
 func runBMC(dir, host string) error {
 	s, err := loadSpec(dir)
 	if err != nil {
@@ -195,6 +205,11 @@ func runBMC(dir, host string) error {
 	if err != nil {
 		return err
 	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	if s.BMC == BMCRedfish {
+		return s.serveRedfish(ctx, h)
+	}
 	guid, err := hex.DecodeString(strings.ReplaceAll(h.UUID, "-", ""))
 	if err != nil {
 		return fmt.Errorf("parse host UUID: %w", err)
@@ -203,8 +218,7 @@ func runBMC(dir, host string) error {
 		{Name: h.BMCAdmin, Password: h.BMCAdminSecret, Privilege: gobmc.Admin},
 		{Name: h.BMCUser, Password: h.BMCPassword, Privilege: gobmc.Operator},
 	}}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	defer stop()
+	config.Sensors = func() []ipmitest.Sensor { return ipmiSensors(s.temperature(host)) }
 	address, err := net.ResolveUDPAddr("udp", net.JoinHostPort(h.BMCAddress, bmcPort))
 	if err != nil {
 		return err

@@ -21,8 +21,9 @@ type BMCKind string
 
 // The firmwares.
 const (
-	BMCSim BMCKind = "sim" // OpenIPMI's ipmi_sim: cipher suite 3, 63 sessions
-	BMCGo  BMCKind = "go"  // go-ipmi's server: cipher suites 3 and 17, 4 sessions
+	BMCSim     BMCKind = "sim"     // OpenIPMI's ipmi_sim: cipher suite 3, 63 sessions
+	BMCGo      BMCKind = "go"      // go-ipmi's server: cipher suites 3 and 17, 4 sessions
+	BMCRedfish BMCKind = "redfish" // the server of redfishtest: 4 sessions, and no IPMI
 )
 
 const (
@@ -84,12 +85,14 @@ type HostInfo struct {
 	StorageAddress string // on the storage network, 10.79.0.0/24
 	OOBAddress     string // on the BMC network, 10.78.0.0/24
 
-	BMCAddress      string // port 623
+	BMCAddress      string // port 623, or 443 for Redfish
 	BMCUser         string // an OPERATOR: may read and switch power
 	BMCPassword     string
 	BMCAdmin        string // an ADMINISTRATOR
 	BMCAdminSecret  string
 	BMCCipherSuites []int
+	// BMCCertificateFile holds the self-signed certificate of a [BMCRedfish]. Hosts may not see the file.
+	BMCCertificateFile string
 
 	Feeds []Feed // of a lab with [Config.Feeds]
 
@@ -180,8 +183,8 @@ func newSpec(c Config) (*spec, error) {
 	if c.Hosts < 1 || c.Hosts > maxHosts {
 		errs = append(errs, fmt.Errorf("%d hosts: want 1 to %d", c.Hosts, maxHosts))
 	}
-	if c.BMC != BMCSim && c.BMC != BMCGo {
-		errs = append(errs, fmt.Errorf("BMC %q: want %q or %q", c.BMC, BMCSim, BMCGo))
+	if c.BMC != BMCSim && c.BMC != BMCGo && c.BMC != BMCRedfish {
+		errs = append(errs, fmt.Errorf("BMC %q: want %q, %q or %q", c.BMC, BMCSim, BMCGo, BMCRedfish))
 	}
 	if !prefixPattern.MatchString(c.Prefix) {
 		errs = append(errs, fmt.Errorf("prefix %q: want %s", c.Prefix, prefixPattern))
@@ -257,6 +260,9 @@ func (s *spec) newHost(i int, zones []string) HostInfo {
 	h.NFSFenceProgram = s.nfsFenceProgram()
 	if s.BMC == BMCGo {
 		h.BMCCipherSuites = []int{3, 17}
+	}
+	if s.BMC == BMCRedfish {
+		h.BMCCipherSuites, h.BMCCertificateFile = nil, filepath.Join(s.bmcDir(name), "tls.pem")
 	}
 	if len(zones) > 0 {
 		h.Zone = zones[(i-1)%len(zones)]

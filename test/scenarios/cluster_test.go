@@ -95,6 +95,7 @@ type options struct {
 	action    string                    // what is done to a failed host; empty is off
 	levels    string                    // the ladder; empty is [[bmc]]
 	bmc       string                    // more keys of the devices called bmc
+	firmware  lab.BMCKind               // of the BMCs; empty is ipmi_sim
 	feeds     int                       // switched power supplies of each host: devices psu-a and psu-b
 	more      string                    // more sections
 	detection string                    // more keys of the section detection
@@ -157,7 +158,7 @@ func newSite(t testing.TB, o options) *site {
 	}
 	infos := make([]lab.HostInfo, 0, o.hosts)
 	s.lab, err = lab.New(t.Context(), lab.Config{
-		Hosts: o.hosts, TwoStores: o.twoStores, Watchdogs: o.watchdog != "", Feeds: o.feeds,
+		Hosts: o.hosts, TwoStores: o.twoStores, Watchdogs: o.watchdog != "", Feeds: o.feeds, BMC: o.firmware,
 		LockLease: o.lockLease, NoLocks: o.noLocks, RootSquash: o.rootSquash,
 		Programs: func(h lab.HostInfo) ([]lab.Program, error) {
 			// Each host's file names all hosts, so it is written when all are known.
@@ -256,6 +257,13 @@ hosts:
 	}
 	for _, h := range infos {
 		files["bmc-"+h.Name+".password"] = h.BMCPassword + "\n"
+		if h.BMCCertificateFile != "" {
+			certificate, err := os.ReadFile(h.BMCCertificateFile)
+			if err != nil {
+				return err
+			}
+			files["bmc-ca.pem"] += string(certificate)
+		}
 	}
 	for _, h := range infos {
 		addr, err := netip.ParseAddr(h.Address)
@@ -288,7 +296,11 @@ func (o options) climbs(device string) bool {
 // devices are what the fence devices of all hosts have in common.
 func (o options) devices(one lab.HostInfo) (all []string) {
 	if o.climbs("bmc") {
-		all = append(all, "bmc: {"+strings.TrimSuffix("driver: ipmi, "+o.bmc, ", ")+"}")
+		driver := "driver: ipmi, "
+		if o.firmware == lab.BMCRedfish {
+			driver = "driver: redfish, redfish: {ca_file: /etc/haven/bmc-ca.pem}, "
+		}
+		all = append(all, "bmc: {"+strings.TrimSuffix(driver+o.bmc, ", ")+"}")
 	}
 	if o.storageDevice != "" {
 		all = append(all, "san: {"+o.storageDevice+"}")

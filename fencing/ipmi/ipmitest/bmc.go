@@ -14,6 +14,7 @@ import (
 	"github.com/bougou/go-ipmi/pkg/bmc"
 	"github.com/bougou/go-ipmi/pkg/hal"
 	"github.com/bougou/go-ipmi/pkg/hal/mock"
+	"github.com/bougou/go-ipmi/pkg/handlers"
 	"github.com/bougou/go-ipmi/pkg/rmcpplus"
 	"github.com/bougou/go-ipmi/pkg/server"
 	"github.com/bougou/go-ipmi/pkg/types"
@@ -53,6 +54,10 @@ type Config struct {
 	OnPower func(on bool) error
 	// OnIdentify is called for each Chassis Identify command.
 	OnIdentify func()
+	// Sensors are those to start with.
+	Sensors []Sensor
+	// RecordChunk, if set, is the longest part of a sensor record that one answer holds.
+	RecordChunk int
 }
 
 // Faults selects the faults to inject. The zero value is a healthy BMC.
@@ -87,6 +92,8 @@ type BMC struct {
 	cfg  Config
 	sock net.PacketConn
 	wg   sync.WaitGroup
+	// Repository serves the sensors.
+	Repository *Repository
 
 	mu       sync.Mutex
 	faults   Faults
@@ -95,6 +102,8 @@ type BMC struct {
 	changed  time.Time
 	commands []string
 	logins   int
+	sensors  []Sensor
+	requests []string
 	guid     [16]byte
 	conn     *conn
 	srv      *server.Server
@@ -104,6 +113,9 @@ type BMC struct {
 
 // inboundMax bounds the datagrams that wait for the BMC.
 const inboundMax = 64
+
+// requestsMax bounds the requests that the BMC remembers.
+const requestsMax = 4096
 
 // Start runs a BMC on the UDP address, such as "127.0.0.1:0".
 func Start(addr string, cfg Config) (*BMC, error) {
@@ -120,6 +132,7 @@ func Serve(sock net.PacketConn, cfg Config) (*BMC, error) {
 		cfg.Suites = []int{3, 17}
 	}
 	b := &BMC{cfg: cfg, sock: sock, on: !cfg.Off, was: !cfg.Off, guid: cfg.GUID, done: make(chan struct{})}
+	b.sensors, b.Repository = cfg.Sensors, &Repository{Sensors: b.currentSensors, Chunk: cfg.RecordChunk}
 	if err := b.boot(); err != nil {
 		_ = sock.Close()
 		return nil, err
@@ -142,7 +155,11 @@ func (b *BMC) boot() error {
 	for _, s := range b.cfg.Suites {
 		suites = append(suites, types.CipherSuiteID(s))
 	}
-	srv := server.NewServer(controller, c, server.WithCipherSuites(suites))
+	commands := handlers.NewRegistry()
+	commands.Use(b.recordRequests)
+	handlers.RegisterAllHandlers(commands)
+	b.Repository.Register(commands)
+	srv := server.NewServer(controller, c, server.WithCipherSuites(suites), server.WithHandlerRegistry(commands))
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
@@ -168,6 +185,37 @@ func (b *BMC) newController(guid [16]byte, accounts []Account) (*bmc.BMC, error)
 		u.ChannelAccess[1] = bmc.UserChannelAccess{MaxPrivilege: bmc.PrivilegeLevel(a.Privilege), Enabled: true}
 	}
 	return m, nil
+}
+
+func (b *BMC) recordRequests(next handlers.Handler) handlers.Handler {
+	return handlers.HandlerFunc(func(ctx context.Context, h *handlers.HandlerContext, data []byte) ([]byte, types.CompletionCode, error) {
+		b.mu.Lock()
+		b.requests = append(b.requests[max(0, len(b.requests)-requestsMax+1):], h.Command.Name)
+		b.mu.Unlock()
+		return next.Handle(ctx, h, data)
+	})
+}
+
+// TakeRequests returns the names of the latest commands in sessions since the last call.
+func (b *BMC) TakeRequests() []string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	taken := b.requests
+	b.requests = nil
+	return taken
+}
+
+// SetSensors replaces the sensors.
+func (b *BMC) SetSensors(sensors ...Sensor) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.sensors = slices.Clone(sensors)
+}
+
+func (b *BMC) currentSensors() []Sensor {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.sensors
 }
 
 // Addr returns the listening address.

@@ -24,7 +24,7 @@ type Sim struct {
 // SimProgram is the simulator's executable, from Debian's package openipmi.
 const SimProgram = "ipmi_sim"
 
-// StartSim starts ipmi_sim in the empty directory dir, with the accounts, GUID and BMC
+// StartSim starts ipmi_sim in the empty directory dir, with the accounts, GUID, sensors and BMC
 // key of cfg. Credentials must be plain text without spaces.
 func StartSim(dir string, cfg Config) (*Sim, error) {
 	probe, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -59,17 +59,25 @@ func StartSim(dir string, cfg Config) (*Sim, error) {
 		{s.state, power, 0o644},
 		{script, "#!/bin/sh\ncase \"$1 $2\" in\n\"get power\") echo power:$(cat " + s.state + ");;\n\"set power\") printf %s \"$3\" > " + s.state + ";;\n\"get boot\") echo boot:default;;\nesac\n", 0o755},
 		{filepath.Join(dir, "lan.conf"), strings.Join(conf, "\n") + "\n", 0o600},
-		{filepath.Join(dir, "sim.emu"), "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02 persist_sdr\nsel_enable 0x20 1000 0x0a\nmc_enable 0x20\n", 0o644},
+		{filepath.Join(dir, "sim.emu"), "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02 persist_sdr\nsel_enable 0x20 1000 0x0a\n" + SimCommands(dir, cfg.Sensors) + "mc_enable 0x20\n", 0o644},
 	} {
 		if err := os.WriteFile(f.path, []byte(f.text), f.mode); err != nil {
 			return nil, fmt.Errorf("set up %s: %w", SimProgram, err)
 		}
+	}
+	if err := s.SetSensors(cfg.Sensors...); err != nil {
+		return nil, fmt.Errorf("set up %s: %w", SimProgram, err)
 	}
 	s.cmd = exec.CommandContext(context.Background(), SimProgram, "-c", filepath.Join(dir, "lan.conf"), "-f", filepath.Join(dir, "sim.emu"), "-s", filepath.Join(dir, "state"), "-n")
 	if err := s.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", SimProgram, err)
 	}
 	return s, nil
+}
+
+// SetSensors changes the values of the sensors. The simulator notices within half a second.
+func (s *Sim) SetSensors(sensors ...Sensor) error {
+	return SetSimValues(filepath.Dir(s.state), sensors)
 }
 
 // On returns the real power state.

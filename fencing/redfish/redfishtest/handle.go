@@ -40,6 +40,13 @@ type call struct {
 }
 
 func (s *Service) serve(w http.ResponseWriter, r *http.Request) {
+	if s.cfg.Power != nil {
+		on, err := s.cfg.Power()
+		if err != nil {
+			panic(http.ErrAbortHandler)
+		}
+		s.SetPower(on)
+	}
 	s.mu.Lock()
 	s.requests = append(s.requests, r.Method+" "+r.URL.Path)
 	f := s.faults
@@ -100,7 +107,7 @@ func (c *call) validate() bool {
 		c.failViolation(http.StatusNotAcceptable, "Base.1.8.HeaderInvalid")
 	case h.Get("X-Auth-Token") != "" && h.Get("Authorization") != "":
 		c.failViolation(http.StatusBadRequest, "Base.1.8.HeaderInvalid")
-	case c.r.URL.RawQuery != "":
+	case c.r.URL.RawQuery != "" && (c.s.cfg.Resource == nil || !strings.HasPrefix(c.r.URL.RawQuery, "$skip=")):
 		c.failViolation(http.StatusBadRequest, "Base.1.8.QueryParameterUnsupported")
 	case (c.r.Method == http.MethodPost || c.r.Method == http.MethodPatch) && !strings.HasPrefix(h.Get("Content-Type"), "application/json"):
 		c.failViolation(http.StatusUnsupportedMediaType, "Base.1.8.HeaderInvalid")
@@ -130,7 +137,7 @@ func (c *call) route() {
 	case c.path == sessionsPath && c.r.Method == http.MethodPost && !c.s.cfg.NoSessions:
 		c.login()
 		return
-	case !c.authenticate():
+	case !c.authenticate(), c.serveSensors():
 		return
 	}
 	id, isSession := strings.CutPrefix(c.path, sessionsPath+"/")
@@ -369,6 +376,9 @@ func (c *call) chassis() {
 	body := object{
 		"@odata.id": chassisPath, "@odata.type": "#Chassis.v1_15_0.Chassis", "Id": "1", "Name": "Chassis", "ChassisType": "RackMount",
 		"PowerState": "On", // the state of the chassis, not of the system
+	}
+	for _, name := range s.sensorLinks() {
+		body[name] = ref(chassisPath + "/" + name)
 	}
 	s.mu.Lock()
 	tag := s.tag()

@@ -89,6 +89,15 @@ type Config struct {
 	OnPower func(on bool) error
 	// OnIdentify is called when the light is turned on.
 	OnIdentify func()
+	// Power, if set, is asked for the power state before each request.
+	Power func() (on bool, err error)
+	// Sensors, if set, returns the present state of the parts.
+	Sensors func() Sensors
+	// Subsystems shows them in PowerSubsystem, ThermalSubsystem and Sensors, and not in Power and Thermal.
+	Subsystems bool
+	// Resource, if set, is asked first for the answer to an authenticated GET. It returns status 0 to leave the
+	// request to the service. Its links may select a page with $skip.
+	Resource func(uri string) (status int, body []byte)
 }
 
 // Faults selects the faults to inject. The zero value is a healthy BMC.

@@ -31,6 +31,7 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/departures"
 	"github.com/haven-ha/haven/internal/hostinfo/diskhealth"
 	"github.com/haven-ha/haven/internal/hostinfo/guestobserver"
+	"github.com/haven-ha/haven/internal/hostinfo/kernelparts"
 	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
 	"github.com/haven-ha/haven/internal/hostinfo/overlaysearch"
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
@@ -149,6 +150,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 			return d, nil, err
 		}
 		d.Gate = r.openGate()
+		d.KernelParts = (&kernelparts.Reader{Root: "/", Dirs: []string{"/", cfg.DataDir}, NVMeLog: kernelparts.ReadNVMeLog}).Read
 		if d.Watchdog, err = r.openWatchdog(d.Boot); err != nil {
 			return d, nil, err
 		}

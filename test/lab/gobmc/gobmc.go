@@ -17,6 +17,8 @@ import (
 	"github.com/bougou/go-ipmi/pkg/server"
 	"github.com/bougou/go-ipmi/pkg/transport/udp"
 	"github.com/bougou/go-ipmi/pkg/types"
+
+	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 )
 
 // Privilege is what a user may do.
@@ -39,6 +41,8 @@ type Account struct {
 type Config struct {
 	GUID     [16]byte
 	Accounts []Account
+	// Sensors, if set, returns the present state of the sensors.
+	Sensors func() []ipmitest.Sensor
 }
 
 // Chassis is the machine under the BMC. Its methods may block: the BMC answers
@@ -68,6 +72,9 @@ func Serve(ctx context.Context, conn *net.UDPConn, c Config, machine Chassis) er
 	commands := handlers.NewRegistry()
 	handlers.RegisterAllHandlers(commands)
 	commands.RegisterFunc(types.CommandGetSystemGUID, systemGUID)
+	if c.Sensors != nil {
+		(&ipmitest.Repository{Sensors: c.Sensors}).Register(commands)
+	}
 	s := server.NewServer(b, udp.Wrap(conn, udp.WithReadTimeout(time.Second)),
 		server.WithHandlerRegistry(commands),
 		server.WithCipherSuites([]types.CipherSuiteID{types.CipherSuiteID3, types.CipherSuiteID17}))

@@ -15,6 +15,7 @@
 //	lab storage|storage2 HOST|all ok|hang|eio|estale|ro|nospc|slow [DELAY]
 //	lab droplocks HOST                 free the locks that a dead host left behind
 //	lab bmc HOST kill|unplug|hang|heal|slow|ignores|refuses [DELAY]
+//	lab bmc HOST temperature CELSIUS
 //	lab outlet HOST a|b on|off|stick|free
 //	lab guest NAME [HOST]              make it, and start it on HOST
 //	lab program HOST NAME kill|pause|resume|hold|stop|start
@@ -120,7 +121,7 @@ func do(ctx context.Context, dir, verb string, args []string) error {
 func up(ctx context.Context, dir string, log *slog.Logger, args []string) error {
 	flags := flag.NewFlagSet("up", flag.ExitOnError)
 	hosts := flags.Int("hosts", 3, "number of hosts")
-	bmc := flags.String("bmc", string(lab.BMCSim), "BMC firmware, sim or go")
+	bmc := flags.String("bmc", string(lab.BMCSim), "BMC firmware, sim, go or redfish")
 	noLocks := flags.Bool("nolocks", false, "keep file locks to each host")
 	lockLease := flags.Duration("locklease", 0, "how long a dead host's file locks stay, as on NFS")
 	rootSquash := flags.Bool("rootsquash", false, "let the shared storage treat root as nobody")
@@ -254,6 +255,12 @@ func bmc(ctx context.Context, h *lab.Host, args []string) error {
 			return err
 		}
 		return h.SlowBMC(d)
+	case "temperature":
+		celsius, err := strconv.Atoi(strings.Join(args[1:], " "))
+		if err != nil {
+			return errUsage
+		}
+		return h.SetTemperature(celsius)
 	}
 	return errUsage
 }
