@@ -3,11 +3,13 @@ package demo
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +19,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 )
 
@@ -24,14 +27,22 @@ import (
 type demo struct {
 	cluster *minicluster.Cluster
 	client  *client.Client
-	gateway http.Handler // the agents' API, for the page
+	signer  pki.Pair
 	truth   *truth
 	logs    *os.File
 	vms     []haven.VMID
 	names   map[haven.VMID]string
+	// addresses has those of the simulated hosts, but not of their BMCs.
+	addresses map[netip.Addr]bool
+	// asOperator and asAdmin are the agents' API, for the page; see admin.go.
+	asOperator, asAdmin http.Handler
+
+	joining sync.Mutex // one join at a time
 
 	switching sync.Mutex            // one fault at a time
 	unplugged map[haven.HostID]bool // hosts without mains power
+	brokenFan map[haven.HostID]bool
+	hadLease  map[haven.HostID]bool // whether a storage lease was in force when the host was unplugged
 
 	mu    sync.Mutex
 	first haven.HostID // whom to ask first: the master, as far as is known
@@ -49,13 +60,22 @@ func newDemo(o options, dir string) (*demo, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &demo{truth: newTruth(), logs: logs, names: map[haven.VMID]string{}, unplugged: map[haven.HostID]bool{}}
+	d := &demo{
+		truth: newTruth(), logs: logs, names: map[haven.VMID]string{}, addresses: map[netip.Addr]bool{},
+		unplugged: map[haven.HostID]bool{}, brokenFan: map[haven.HostID]bool{}, hadLease: map[haven.HostID]bool{},
+	}
+	machines := o.hosts + 1 // with the spare one
+	network := freeNet(machines)
+	for i := range machines {
+		d.addresses[minicluster.Address(network, i)] = true
+	}
 	vms := siteVMs(o.vms)
 	log := slog.New(slog.NewTextHandler(logs, nil))
 	d.cluster, err = minicluster.New(minicluster.Options{
-		Hosts: o.hosts, Dir: dir, StoreChild: []string{"/proc/self/exe", storeChild}, Net: freeNet(o.hosts),
+		Hosts: o.hosts, Spare: true, Lease: true, Dir: dir, StoreChild: []string{"/proc/self/exe", storeChild}, Net: network,
 		MemoryMiB: hostMemoryMiB(vms),
-		Config:    func(yaml string) string { return withZones(withReboot(yaml), o.hosts) },
+		Config:    func(yaml string) string { return withZones(asAfterInit(yaml), o.hosts) },
+		Deps:      d.confine,
 		OnEvent:   d.truth.note,
 		Secrets:   &minicluster.Secrets{BMC: bmcPassword, Gossip: []byte((rand.Text() + rand.Text())[:32])},
 		Log:       func(host haven.HostID) *slog.Logger { return log.With("self", host) },
@@ -66,9 +86,17 @@ func newDemo(o options, dir string) (*demo, error) {
 	if d.client, err = d.cluster.Client(); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
-	// The page has no login, and an admin could have this user's files sent out as passwords.
-	if d.gateway, err = d.cluster.Gateway("demo", pki.RoleOperator); err != nil {
+	if d.signer, err = d.cluster.CA().IssueSigner(pki.DefaultHostLifetime); err != nil {
 		return nil, errors.Join(err, d.close())
+	}
+	if d.asAdmin, err = d.cluster.Gateway("demo", pki.RoleAdmin); err != nil {
+		return nil, errors.Join(err, d.close())
+	}
+	if d.asOperator, err = d.cluster.Gateway("demo", pki.RoleOperator); err != nil {
+		return nil, errors.Join(err, d.close())
+	}
+	for _, h := range append(slices.Clone(d.cluster.Hosts()), d.cluster.Spare()) {
+		h.BMC.SetSensors(sensors(true)...)
 	}
 	for i, vm := range vms {
 		if err := d.userStarts(vm, d.cluster.Hosts()[i%o.hosts]); err != nil {
@@ -95,7 +123,7 @@ func (d *demo) close() error {
 func (d *demo) whatIsReal() string {
 	return fmt.Sprintf(`Haven demo: %d hosts in two racks with %d VMs, all in this process.
   Real:       Haven's agents, with gossip, Raft, TLS, storage heartbeats and IPMI
-  Simulated:  the hosts, their BMCs, libvirt, the VMs and their clients
+  Simulated:  the hosts, their BMCs, the NFS server, libvirt and the VMs
 `, len(d.cluster.Hosts()), len(d.vms))
 }
 
@@ -114,8 +142,8 @@ func freeNet(hosts int) [2]byte {
 
 func netIsFree(pick [2]byte, hosts int) bool {
 	for i := range hosts {
-		for _, port := range []int{minicluster.APIPort, minicluster.GossipPort} {
-			l, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:%d", pick[0], pick[1], 11+i, port))
+		for _, port := range []uint16{minicluster.APIPort, minicluster.GossipPort} {
+			l, err := net.Listen("tcp", netip.AddrPortFrom(minicluster.Address(pick, i), port).String())
 			if err != nil {
 				return false
 			}
@@ -173,20 +201,24 @@ func (d *demo) learn(st client.Status) {
 	}
 }
 
-// adopt moves the settings into the ledger, so that the page can change them. That is refused until
-// every host has registered, so it asks until it is done or the context ends.
+// adopt gives the cluster what "haven init" gives a new one: settings in the ledger, so that the page can change
+// them, and a signer, so that a host can join.
 func (d *demo) adopt(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
+	d.postUntilDone(ctx, client.PathConfigAdopt, client.AdoptAct{})
+	d.postUntilDone(ctx, client.PathSigner, client.SignerAct{
+		Act: client.Act{Force: true}, Certificate: string(d.signer.Cert), PrivateKey: string(d.signer.Key),
+	})
+}
+
+// postUntilDone repeats a request that a cluster refuses while it forms, until it is done or the context ends.
+func (d *demo) postUntilDone(ctx context.Context, path string, request any) {
 	for {
-		var result client.SettingsResult
-		if hosts := d.order(); len(hosts) > 0 && d.client.Post(ctx, hosts[0].ID, client.PathConfigAdopt, client.AdoptAct{}, &result) == nil {
+		var answer json.RawMessage
+		if hosts := d.order(); len(hosts) > 0 && d.client.Post(ctx, hosts[0].ID, path, request, &answer) == nil {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, time.Second) {
 			return
-		case <-tick.C:
 		}
 	}
 }

@@ -39,13 +39,13 @@ func TestScript(t *testing.T) {
 	}
 }
 
-// After a loss of mains the VMs wait for the operator, who is given the command.
+// After a loss of mains the storage lease is the proof, and no operator is needed.
 func TestScriptLosesMains(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it waits for the BMC's timeouts")
+		t.Skip("it waits for the storage lease")
 	}
-	playScript(t, "--only mains --hosts 3 --vms 3", `loses mains power`, `asks for an operator`, `haven fence confirm kvm-\d\d`,
-		`Proof: the operator confirms`, `started by Haven`, `OK: all 3 VMs run again`)
+	playScript(t, "--only mains --hosts 3 --vms 3", `loses mains power`, `through its BMC`,
+		`Proof: the storage lease of kvm-\d\d has run out`, `started by Haven`, `OK: all 3 VMs run again`)
 }
 
 // playScript runs the script, whose output must match the patterns in their order.
@@ -174,26 +174,28 @@ func do(t *testing.T, h http.Handler, method, path string, header map[string]str
 }
 
 func TestDemoFencesAsANewClusterDoes(t *testing.T) {
-	fresh, err := setup.Plan{Cluster: "demo"}.Settings("kvm-01")
+	fresh, err := setup.Plan{Cluster: "demo", Lease: true}.Settings("kvm-01")
 	if err != nil {
 		t.Fatal(err)
 	}
 	d := startDemo(t, options{hosts: 3, vms: 3})
-	if got, want := d.cluster.Config().Fencing.Action, fresh["fencing.action"]; string(got) != want {
-		t.Errorf("fencing.action is %s, and haven init writes %s", got, want)
+	for _, key := range []string{"fencing.action", "fencing.lease", "fencing.pulled_plug", "response.shutdown.fence"} {
+		if got, want := d.cluster.Config().Settings()[key], fresh[key]; got != want {
+			t.Errorf("%s is %q, and haven init writes %q", key, got, want)
+		}
 	}
 }
 
 func TestFaults(t *testing.T) {
 	d := startDemo(t, options{hosts: 3, vms: 3})
 	h := d.handler(testAddr)
-	whole := hostParts{Host: "kvm-02", Mains: true, Power: true, Network: true, Storage: true, Agent: true, BMC: true}
+	whole := hostParts{Host: "kvm-02", Mains: true, Power: true, Network: true, Storage: true, Agent: true, BMC: true, Fan: true}
 	with := func(change func(*hostParts)) hostParts {
 		p := whole
 		change(&p)
 		return p
 	}
-	unplugged := hostParts{Host: "kvm-02", Network: true, Storage: true}
+	unplugged := hostParts{Host: "kvm-02", Network: true, Storage: true, Fan: true}
 	tests := []struct {
 		name, path string
 		status     int
@@ -208,6 +210,8 @@ func TestFaults(t *testing.T) {
 		{"BMC back", "kvm-02/bmc/on", 200, whole},
 		{"agent", "kvm-02/agent/off", 200, with(func(p *hostParts) { p.Agent = false })},
 		{"agent back", "kvm-02/agent/on", 200, whole},
+		{"fan", "kvm-02/fan/off", 200, with(func(p *hostParts) { p.Fan = false })},
+		{"fan back", "kvm-02/fan/on", 200, whole},
 		{"no such host", "kvm-09/power/off", 404, whole},
 		{"no such part", "kvm-02/roof/off", 404, whole},
 		{"no such state", "kvm-02/power/maybe", 404, whole},
@@ -272,7 +276,7 @@ func TestForeignPagesAreRefused(t *testing.T) {
 		{"by its other name", "GET", "/demo/hosts", map[string]string{"Host": "localhost:7980"}, 200},
 		{"a page of another site acts as an operator", "POST", "/v1/disarm", map[string]string{"Sec-Fetch-Site": "cross-site"}, 403},
 		{"a lie that could make a VM run twice", "POST", "/v1/hosts/kvm-01/confirm-dead", nil, 409},
-		{"an action that needs the admin role", "POST", "/v1/hosts/kvm-01/trust-bmc", nil, 403},
+		{"an action that needs the admin role", "POST", "/v1/tokens", nil, 403},
 		{"the agents' own calls", "GET", "/v1/agent/hello", nil, 404},
 	}
 	for _, tt := range tests {

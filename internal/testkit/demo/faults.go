@@ -18,6 +18,7 @@ type hostParts struct {
 	Storage bool         `json:"storage"`
 	Agent   bool         `json:"agent"`
 	BMC     bool         `json:"bmc"`
+	Fan     bool         `json:"fan"`
 }
 
 func (d *demo) parts(h *minicluster.Host) hostParts {
@@ -26,7 +27,7 @@ func (d *demo) parts(h *minicluster.Host) hostParts {
 	on, _ := h.Machine.On()
 	bmc := true
 	h.BMC.SetFaults(func(f *ipmitest.Faults) { bmc = !f.Dead })
-	return hostParts{h.ID, !d.unplugged[h.ID], on, !h.NetworkCut(), !h.StoreHangs(), h.AgentRuns(), bmc}
+	return hostParts{h.ID, !d.unplugged[h.ID], on, !h.NetworkCut(), !h.StoreHangs(), h.AgentRuns(), bmc, !d.brokenFan[h.ID]}
 }
 
 var (
@@ -64,6 +65,9 @@ func (d *demo) setPart(id haven.HostID, part string, works bool) error {
 		h.KillAgent()
 	case "bmc":
 		h.BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = !works })
+	case "fan":
+		d.brokenFan[id] = !works
+		h.BMC.SetSensors(sensors(works)...)
 	default:
 		return fmt.Errorf("part %q: %w", part, errNoSuch)
 	}
@@ -76,6 +80,7 @@ func (d *demo) setMains(h *minicluster.Host, on bool) error {
 		return nil
 	}
 	d.unplugged[h.ID] = !on
+	d.hadLease[h.ID] = h.LeaseInForce()
 	// The BMC goes first, so that it cannot report the host off.
 	h.BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = !on })
 	if on {

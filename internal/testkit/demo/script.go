@@ -230,7 +230,7 @@ func (p *player) notOnce() string {
 }
 
 // whole says why the cluster is not whole yet: every path of every host is
-// alive, every VM is protected and runs, and nothing is held.
+// alive, every host has a storage lease, every VM is protected and runs, and nothing is held.
 func (p *player) whole(ctx context.Context) (string, error) {
 	st, err := p.status(ctx)
 	switch {
@@ -252,6 +252,9 @@ func (p *player) whole(ctx context.Context) (string, error) {
 			if path.State != "alive" {
 				return fmt.Sprintf("the %s path of %s is %s: %s", name, h.Host, path.State, path.Why), nil
 			}
+		}
+		if h.Lease == nil || !h.Lease.Held {
+			return fmt.Sprintf("%s holds no storage lease: %+v", h.Host, h.Lease), nil
 		}
 		if h.Verdict != haven.VerdictHealthy || !h.Connected || h.Refuses != "" || h.Hold.Reason != "" || h.Power.State != "on" || !h.PowerTrusted || h.PowerGUID == "" {
 			return fmt.Sprintf("%s is %s, power %s (%s) %s %s", h.Host, h.Verdict, h.Power.State, h.Power.Why, h.Refuses, h.Hold.Detail), nil

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -26,8 +27,9 @@ const tour = `
 Open http://%s/ and try this in the machine room:
   1. Cut a host's power. Its BMC proves that it is off, and Haven restarts its
      VMs on other hosts.
-  2. Cut a host's mains. Its BMC dies too, so nothing proves that it is off.
-     Haven holds its VMs until you confirm that it is.
+  2. Cut a host's mains. Its BMC dies too, so Haven waits until the host's
+     storage lease has run out, and then restarts its VMs.
+  3. Break a host's fan. It overheats, and Haven live-migrates its VMs away.
 Press Ctrl-C to stop.
 `
 
@@ -82,10 +84,12 @@ func (d *demo) handler(self string) http.Handler {
 		page.ServeHTTP(w, r)
 	})
 	mux.Handle("GET /web/", page)
-	mux.Handle("/v1/", d.gateway)
+	mux.Handle("/v1/", d.asOperator)
+	d.handleAdmin(mux)
 	mux.Handle("/v1/agent/", http.NotFoundHandler()) // the agents' own calls
 	mux.HandleFunc("POST /v1/hosts/{host}/confirm-dead", d.confirmDead)
 	mux.HandleFunc("GET /demo/hosts", func(w http.ResponseWriter, _ *http.Request) { answer(w, d.view()) })
+	mux.HandleFunc("POST /demo/join", d.join)
 	mux.HandleFunc("POST /demo/hosts/{host}/{part}/{state}", func(w http.ResponseWriter, r *http.Request) {
 		state := r.PathValue("state")
 		if state != "on" && state != "off" {
@@ -122,16 +126,17 @@ func (d *demo) confirmDead(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	d.gateway.ServeHTTP(w, r)
+	d.asOperator.ServeHTTP(w, r)
 }
 
 // truthView is what really is, for the page.
 type truthView struct {
-	Hosts      []hostParts  `json:"hosts"`
-	VMs        []vmTruth    `json:"vms"`
-	Violations []string     `json:"violations"`
-	Events     []eventTruth `json:"events"`         // the newest last
-	Hint       string       `json:"hint,omitempty"` // the next step after a loss of mains
+	Hosts      []hostParts   `json:"hosts"`
+	VMs        []vmTruth     `json:"vms"`
+	Violations []string      `json:"violations"`
+	Events     []eventTruth  `json:"events"`         // the newest last
+	Hint       string        `json:"hint,omitempty"` // what follows a loss of mains or a broken fan
+	Spare      *spareMachine `json:"spare,omitempty"`
 }
 
 type vmTruth struct {
@@ -149,7 +154,7 @@ type eventTruth struct {
 const maxShown = 100
 
 func (d *demo) view() truthView {
-	v := truthView{Violations: append([]string{}, d.cluster.World.Violations()...), Events: []eventTruth{}}
+	v := truthView{Violations: append([]string{}, d.cluster.World.Violations()...), Events: []eventTruth{}, Spare: d.spare()}
 	for _, h := range d.cluster.Hosts() {
 		v.Hosts = append(v.Hosts, d.parts(h))
 	}
@@ -157,7 +162,7 @@ func (d *demo) view() truthView {
 		v.VMs = append(v.VMs, vmTruth{id, append([]haven.HostID{}, d.cluster.World.RunsOn(id)...), d.cluster.World.Starts(id)})
 	}
 	events := d.truth.since(time.Time{})
-	v.Hint = d.mainsHint(v.Hosts, events)
+	v.Hint = cmp.Or(d.mainsHint(v.Hosts, events), d.fanHint(v.Hosts))
 	for _, e := range events[max(0, len(events)-maxShown):] {
 		v.Events = append(v.Events, eventTruth{e.at, e.Text})
 	}

@@ -67,9 +67,11 @@ func hostMemoryMiB(vms []vmSpec) uint64 {
 	return uint64((total+largest)/2/stepGiB+1) * stepGiB << 10
 }
 
-// withReboot has Haven power a fenced host on again, as in a cluster that "haven init" has set up.
-func withReboot(yaml string) string {
-	return strings.Replace(yaml, "  action: off\n", "  action: "+string(haven.ActionReboot)+"\n", 1)
+// asAfterInit has Haven power a fenced host on again, and fence one that hangs while it shuts down, as in a cluster
+// that "haven init" has set up.
+func asAfterInit(yaml string) string {
+	yaml = strings.Replace(yaml, "  action: off\n", "  action: "+string(haven.ActionReboot)+"\n", 1)
+	return yaml + "response: {shutdown: {fence: true}}\n"
 }
 
 // withZones puts the first half of the hosts in a configuration into one rack, and the rest

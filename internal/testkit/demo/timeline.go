@@ -16,7 +16,6 @@ type recovering struct {
 	*player
 	victim   haven.HostID
 	cut      time.Time
-	held     time.Time // when Haven asked for an operator
 	incident client.Incident
 	printed  map[string]bool
 }
@@ -111,7 +110,6 @@ func (r *recovering) timeline() []line {
 	in := r.incident
 	lines := []line{
 		{in.SuspectedAt, fmt.Sprintf("Haven notices that %s is silent.", r.victim)},
-		{r.held, "The BMC does not answer. Haven holds the VMs and asks for an operator."},
 		{in.ClosedAt, "Haven closes the incident."},
 	}
 	for _, e := range r.truth.since(r.cut) {
@@ -156,8 +154,8 @@ func stepText(in client.Incident, e client.TimelineEntry) string {
 		return ""
 	case p.Kind == haven.ProofPowerOff:
 		return fmt.Sprintf("Proof: the BMC reports to %s that %s is off.", p.By, in.Host)
-	case p.Kind == haven.ProofOperator:
-		return fmt.Sprintf("Proof: the operator confirms that %s is off.", in.Host)
+	case p.Kind == haven.ProofLease:
+		return fmt.Sprintf("Proof: the storage lease of %s has run out, and its NFS sessions are ended.", in.Host)
 	default:
 		return fmt.Sprintf("Proof (%s): %s", p.Kind, p.Detail)
 	}

@@ -25,7 +25,7 @@ const maxEvents = 2000
 
 func newTruth() *truth { return &truth{} }
 
-// note is called by the world, which is locked.
+// note records an event. The world is locked when it calls it.
 func (t *truth) note(e world.Event) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -5,11 +5,12 @@ import (
 	"errors"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// gatedDevice is a store as one machine reaches it: it hangs when told to, and
-// with the machine's power it is gone.
+// gatedDevice is a store as one machine reaches it: it hangs when told to or behind a
+// closed NFS gate, and with the machine's power it is gone.
 type gatedDevice struct {
 	h *Host
 	store
@@ -24,6 +25,11 @@ func (g *gatedDevice) gate(ctx context.Context) error {
 		select {
 		case <-*hung:
 		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	for g.h.gateClosed() {
+		if !sleep.For(ctx, gatePoll) {
 			return ctx.Err()
 		}
 	}

@@ -52,6 +52,8 @@ type Host struct {
 	resets   atomic.Int64
 	// ownConfig replaces the cluster's configuration for the agent; see Reconfigure.
 	ownConfig atomic.Pointer[config.Config]
+	spare     atomic.Bool               // see Options.Spare
+	nfs       atomic.Pointer[nfsClient] // nil without power, on a witness, and without Options.Lease
 
 	booting sync.Mutex // one boot at a time
 
@@ -104,7 +106,7 @@ func (h *Host) boot() error {
 	h.mu.Lock()
 	again := h.losses != losses
 	if !again {
-		h.Machine.PowerOn()
+		h.mountNFS(h.Machine.PowerOn())
 		h.c.Net.Cut(h.Addr, h.cut)
 	}
 	h.mu.Unlock()
@@ -124,6 +126,7 @@ func (h *Host) powerLost() {
 	h.losses++
 	h.c.Net.Cut(h.Addr, true)
 	h.Machine.PowerOff()
+	h.nfs.Store(nil)
 	// Stopping takes a moment, but the machine is already disconnected, so other hosts
 	// see no further activity.
 	for _, l := range []*life{h.agent, h.helper} {
@@ -251,7 +254,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	}
 	orders := vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")}
 	d = agent.Deps{
-		Config: cmp.Or(h.ownConfig.Load(), c.config), Host: h.ID, Boot: boot, Version: "demo", Net: c.Net.Stack(h.Addr), Credentials: h.creds,
+		Config: h.config(), Host: h.ID, Boot: boot, Version: "demo", Net: c.Net.Stack(h.Addr), Credentials: h.creds,
 		GossipKeys: []cluster.Key{c.key}, Raft: election.DirStorage(filepath.Join(dir, "raft")),
 		Journal: orders, Room: orders.Room, Space: fakehost.Space, Departures: departures.In(dir),
 		LastAlive: poweredStamps{lastalive.In(dir), h, boot},
@@ -271,6 +274,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	if c.opts.UUID != nil {
 		d.UUID = c.opts.UUID(h.ID)
 	}
+	h.attachNFS(&d)
 	share := fakehost.Share{Machine: h.Machine, Gate: (&gatedDevice{h: h}).gate}
 	d.Hypervisor = fakehost.Host{Machine: h.Machine, Storage: share, DiskErrors: diskhealth.In(dir)}.Hypervisor(&d)
 	d.Hypervisor.Reset = h.reset
@@ -313,7 +317,9 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	}, nil
 }
 
-func (h *Host) isWitness() bool { return h.c.config.Hosts[h.ID].Role == haven.RoleWitness }
+func (h *Host) config() *config.Config { return cmp.Or(h.ownConfig.Load(), h.c.config) }
+
+func (h *Host) isWitness() bool { return h.config().Hosts[h.ID].Role == haven.RoleWitness }
 
 // startHelper starts the stand-in for the host helper, which runs alongside the agent
 // and writes its own heartbeat.
@@ -334,17 +340,26 @@ func (h *Host) startHelper() error {
 		uuid = h.c.opts.UUID(h.ID)
 	}
 	heartbeat := storagebeat.Heartbeat{Machine: storagebeat.MachineOf(uuid, service.StateID(h.c.DataDir(h.ID)))}
-	m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
+	monitor := storagebeat.MonitorConfig{
 		Store: "nfs1", Cluster: "demo", Self: h.ID, Writer: storagebeat.WriterHelper, Boot: boot, State: "helper",
-		Incarnation: haven.Incarnation(h.lives), Hosts: h.c.config.Hypervisors(), Interval: hb.Interval,
+		Incarnation: haven.Incarnation(h.lives), Hosts: h.config().Hypervisors(), Interval: hb.Interval,
 		StaleAfter: hb.StaleAfter, Timeout: hb.IOTimeout, WriteOnly: true,
-	}, &gatedDevice{h, child}, func() storagebeat.Heartbeat { return heartbeat }, h.c.opts.Log(h.ID))
+	}
+	content := func() storagebeat.Heartbeat { return heartbeat }
+	nfs := h.nfs.Load()
+	if nfs != nil {
+		content = nfs.extendLease(&monitor, heartbeat)
+	}
+	m, err := storagebeat.NewMonitor(monitor, &gatedDevice{h, child}, content, h.c.opts.Log(h.ID))
 	if err != nil {
 		return errors.Join(err, child.Close())
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	l := &life{stop: stop, ended: make(chan struct{})}
 	h.helper = l
+	if nfs != nil {
+		h.c.wg.Go(func() { nfs.helper.Run(ctx) })
+	}
 	h.c.wg.Go(func() {
 		defer close(l.ended)
 		err := errors.Join(m.Run(ctx), child.Close())

@@ -38,6 +38,10 @@ import (
 // Options configures a cluster.
 type Options struct {
 	Hosts int
+	// Spare adds a machine that is off and no member, until Host.Join.
+	Spare bool
+	// Lease puts the store and the VMs' disks on a simulated NFS server, and turns the storage lease on.
+	Lease bool
 	// Dir is where everything is kept; it must exist.
 	Dir string
 	// StoreChild starts a store's child process; see storagebeat.ChildMain.
@@ -103,7 +107,8 @@ type Cluster struct {
 	key     cluster.Key
 	config  *config.Config
 	storeID storagebeat.StoreID
-	hosts   []*Host
+	hosts   []*Host // with the spare machine
+	nas     *nas    // nil without Options.Lease
 	wg      sync.WaitGroup
 	closed  atomic.Bool
 	readers chan struct{} // see inProcess
@@ -134,6 +139,14 @@ func New(opts Options) (c *Cluster, err error) {
 			return nil, fmt.Errorf("host %d: %w", i+1, err)
 		}
 	}
+	if opts.Spare {
+		if err := c.addSpare(); err != nil {
+			return nil, fmt.Errorf("spare host: %w", err)
+		}
+	}
+	if opts.Lease {
+		c.startNAS()
+	}
 	yaml := c.yaml()
 	if opts.Config != nil {
 		yaml = opts.Config(yaml)
@@ -144,7 +157,7 @@ func New(opts Options) (c *Cluster, err error) {
 	if err := c.initStore(); err != nil {
 		return nil, err
 	}
-	for _, h := range c.hosts {
+	for _, h := range c.Hosts() {
 		if err := h.PowerOn(); err != nil {
 			return nil, err
 		}
@@ -152,12 +165,18 @@ func New(opts Options) (c *Cluster, err error) {
 	return c, nil
 }
 
+// Address returns the address of the machine with index i. See Options.Net.
+func Address(net [2]byte, i int) netip.Addr {
+	return netip.AddrFrom4([4]byte{127, net[0], net[1] + byte(i/100), byte(11 + i%100)})
+}
+
 func (c *Cluster) addHost(i int) error {
 	h := &Host{
 		ID: haven.HostID(fmt.Sprintf("kvm-%02d", i+1)), c: c,
-		Addr: netip.AddrFrom4([4]byte{127, c.opts.Net[0], c.opts.Net[1] + byte(i/100), byte(11 + i%100)}),
+		Addr: Address(c.opts.Net, i),
 	}
 	h.Machine = c.World.Add(h.ID, c.opts.MemoryMiB)
+	h.Machine.SetGate(func(string) bool { return h.gateClosed() })
 	pair, err := c.ca.IssueHost(h.ID, []netip.Addr{h.Addr}, pki.DefaultHostLifetime)
 	if err != nil {
 		return err
@@ -198,7 +217,10 @@ func (c *Cluster) bmcAddr(h *Host) string {
 }
 
 func (c *Cluster) yaml() string {
-	dir := c.opts.Dir
+	dir, plug := c.opts.Dir, "pulled_plug: operator"
+	if c.opts.Lease {
+		plug = "lease: true"
+	}
 	var y strings.Builder
 	fmt.Fprintf(&y, `
 cluster: demo
@@ -214,12 +236,12 @@ fencing:
   action: off
   check_interval: 10s
   levels: [[bmc]]
-  pulled_plug: operator
+  %[7]s
   devices: {bmc: {driver: ipmi, port: %[5]d, username: haven, password_file: %[1]s/bmc.password}}
 restart: {memory_reserve_mib: 256}
 hosts:
-`, dir, len(c.hosts)/2+1, GossipPort, APIPort, bmcPort, c.diskIdle())
-	for _, h := range c.hosts {
+`, dir, c.opts.Hosts/2+1, GossipPort, APIPort, bmcPort, c.diskIdle(), plug)
+	for _, h := range c.Hosts() {
 		bmc := netip.MustParseAddrPort(c.bmcAddr(h)).Addr()
 		fmt.Fprintf(&y, "  %s: {address: %s, fencing: {devices: {bmc: {address: %s}}}}\n", h.ID, h.Addr, bmc)
 	}
@@ -278,12 +300,17 @@ func (c *Cluster) Config() *config.Config { return c.config }
 // DataDir is where the agent of a host keeps its data.
 func (c *Cluster) DataDir(id haven.HostID) string { return filepath.Join(c.opts.Dir, string(id)) }
 
-// Hosts returns the machines, in order.
-func (c *Cluster) Hosts() []*Host { return c.hosts }
+// Hosts returns the members, in order.
+func (c *Cluster) Hosts() []*Host {
+	if c.Spare() != nil {
+		return c.hosts[:len(c.hosts)-1]
+	}
+	return c.hosts
+}
 
-// Host finds a machine by name.
+// Host finds a member by name.
 func (c *Cluster) Host(id haven.HostID) *Host {
-	for _, h := range c.hosts {
+	for _, h := range c.Hosts() {
 		if h.ID == id {
 			return h
 		}

@@ -3,16 +3,15 @@ package sim
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/daemon/lease"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
 )
 
 // Events of the NFS gate.
@@ -26,28 +25,19 @@ const (
 // resumesWithin is how long NFS traffic may take to resume through a gate that has opened.
 const resumesWithin = 250 * time.Millisecond
 
-// nfsGate is the kernel's side of the storage lease in one boot. Like the real filters, it reads only the deadline,
-// and needs no process. Its clock counts while the kernel is frozen.
+// nfsGate is the NFS gate of one boot, with the traffic that waits behind it.
 type nfsGate struct {
-	h      *Host
-	boot   haven.BootID
-	uptime func() time.Duration
-	state  lease.State
+	*fakehost.NFSGate
+	h    *Host
+	boot haven.BootID
 	// stalled is set from the deadline until the traffic has resumed.
 	stalled atomic.Bool
-
-	mu       sync.Mutex
-	filtered []haven.VMID // the VMs whose taps have the filter
+	// reported has the VMs whose frames were reported as a violation. It is owned by run.
+	reported []haven.VMID
 }
 
 // closed reports whether the kernel drops NFS traffic. g may be nil.
-func (g *nfsGate) closed() bool {
-	if g == nil {
-		return false
-	}
-	deadline := g.state.Deadline()
-	return deadline != 0 && g.uptime() >= deadline
-}
+func (g *nfsGate) closed() bool { return g != nil && g.Closed() }
 
 // GateClosed reports whether the host's kernel drops NFS traffic. It takes no lock.
 func (h *Host) GateClosed() bool { return h.nfsGate.Load().closed() }
@@ -58,7 +48,7 @@ func (h *Host) HasGate() bool { return h.nfsGate.Load() != nil }
 // LeaseInForce reports whether the host's kernel obeys a deadline.
 func (h *Host) LeaseInForce() bool {
 	g := h.nfsGate.Load()
-	return g != nil && g.state.Deadline() != 0
+	return g != nil && g.State.Deadline() != 0
 }
 
 // nfsStalled reports whether NFS requests wait behind the gate. It takes no lock.
@@ -84,7 +74,7 @@ func (g *nfsGate) run() {
 			g.resume()
 		}
 		pause := resumesWithin
-		if left := g.state.Deadline() - g.uptime(); left > 0 {
+		if left := g.State.Deadline() - g.Uptime(); left > 0 {
 			pause = min(left, time.Second)
 		}
 		select {
@@ -124,13 +114,10 @@ func (g *nfsGate) checkFrames() {
 	if g.h.frozen() {
 		return
 	}
-	stale := g.h.Machine.StaleCopies()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, vm := range stale {
-		if !slices.Contains(g.filtered, vm) {
+	for _, vm := range g.Unfiltered(g.h.Machine.StaleCopies()) {
+		if !slices.Contains(g.reported, vm) {
 			g.h.c.check.violate("P1", "%s runs elsewhere, and its copy on %s still sends frames", shortVM(vm), g.h.ID)
-			g.filtered = append(g.filtered, vm) // One report is enough.
+			g.reported = append(g.reported, vm)
 		}
 	}
 }
@@ -161,7 +148,7 @@ type gateHandle struct{ l *processRun }
 // state returns the shared state, or nil if the gate is not attached.
 func (p gateHandle) state() *lease.State {
 	if g := p.l.h.nfsGate.Load(); g != nil && !p.l.dead() {
-		return &g.state
+		return &g.State
 	}
 	return nil
 }
@@ -175,34 +162,20 @@ func (p gateHandle) Enforce(ctx context.Context, vms selffence.GatedVMs) (*lease
 	h := p.l.h
 	g := h.nfsGate.Load()
 	if g == nil {
-		g = &nfsGate{h: h, boot: p.l.boot, uptime: h.uptimeClock()}
+		g = &nfsGate{NFSGate: &fakehost.NFSGate{Machine: h.Machine, Uptime: h.uptimeClock()}, h: h, boot: p.l.boot}
 		h.nfsGate.Store(g)
 		h.c.wg.Go(g.run)
 	}
-	tapped := p.protectedHere(vms)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.filtered = tapped
-	return &g.state, nil
-}
-
-func (p gateHandle) protectedHere(vms selffence.GatedVMs) []haven.VMID {
-	return slices.DeleteFunc(p.l.h.Machine.Present(), func(vm haven.VMID) bool { return !slices.Contains(vms.Protected, vm) })
+	g.Filter(vms)
+	return &g.State, nil
 }
 
 func (p gateHandle) Missed(vms selffence.GatedVMs) error {
-	g, here := p.l.h.nfsGate.Load(), p.protectedHere(vms)
+	g := p.l.h.nfsGate.Load()
 	if g == nil {
 		return errors.New("its filters are not attached")
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, vm := range here {
-		if !slices.Contains(g.filtered, vm) {
-			return fmt.Errorf("the protected VM %s may have no filter", vm)
-		}
-	}
-	return nil
+	return g.Missed(vms)
 }
 
 func (p gateHandle) Remove() error {

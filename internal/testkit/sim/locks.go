@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"testing/fstest"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -13,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
 )
 
 // NoLease is the value of Scenario.Leases that keeps a dead host's locks until they are released, as NFSv3 does.
@@ -37,28 +37,26 @@ func (l *processRun) attachMounts(d *agent.Deps) {
 	if !c.s.NFS {
 		return
 	}
-	kind, version := "nfs4", "4.2"
+	version := "4.2"
 	if c.s.Leases == NoLease {
-		kind, version = "nfs", "3"
+		version = "3"
 	}
-	var info, stats []byte
-	for i, ds := range c.datastores {
-		info = fmt.Appendf(info, "3%d 22 0:4%[1]d / %s rw - %s nas:%[2]s rw,vers=%[4]s,proto=tcp,sec=sys,clientaddr=%s,addr=10.9.0.5\n",
-			i, ds.dir, kind, version, l.h.storageAddress())
-		stats = fmt.Appendf(stats, "device nas:%s mounted on %[1]s with fstype %s statvers=1.1\n\tnfsv4:\tsessions,lease_time=%.0f,lease_expired=0\n",
-			ds.dir, kind, c.s.Leases.Seconds())
+	var mounts []fakehost.NFSMount
+	for _, ds := range c.datastores {
+		mounts = append(mounts, fakehost.NFSMount{Dir: ds.dir, Version: version, Client: l.h.storageAddress(), LeaseTime: c.s.Leases})
 	}
-	for i, s := range c.stores {
+	for _, s := range c.stores {
 		if s.onNFS && c.s.StorageLeases { // Only a lease asks where the stores are.
-			info = fmt.Appendf(info, "5%d 22 0:6%[1]d / /%s rw - %s nas:/%[2]s rw,vers=%[4]s,proto=tcp,sec=sys,addr=10.9.0.5\n", i, s.name, kind, version)
+			mounts = append(mounts, fakehost.NFSMount{Dir: "/" + s.name, Version: version, LeaseTime: c.s.Leases})
 		}
 	}
-	root := fstest.MapFS{"proc/sys/kernel/hostname": {Data: []byte(c.nfs.hostName(l.h))}}
 	port := storagePort{c.nfs, l}
-	if !l.h.Witness {
+	if l.h.Witness {
+		mounts = nil
+	} else {
 		d.Echo = port
-		root["proc/self/mountinfo"], root["proc/self/mountstats"] = &fstest.MapFile{Data: info}, &fstest.MapFile{Data: stats}
 	}
+	root := fakehost.KernelFiles(c.nfs.hostName(l.h), mounts)
 	d.Machine = diagnose.MountsOnly(root)
 	d.NFS = &lockcheck.NFS{Dial: port.dial, Root: root, Holding: d.Machine.LockedMounts}
 	d.LockRelease = l.releaseStep

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
 	"github.com/haven-ha/haven/internal/testkit/nfs4fake"
 )
 
@@ -87,7 +88,7 @@ func (s *nfsServer) hostName(h *Host) string {
 	return string(h.ID)
 }
 
-func (s *nfsServer) owner(h *Host) string { return "Linux NFSv4.2 " + s.hostName(h) }
+func (s *nfsServer) owner(h *Host) string { return fakehost.NFSOwner(s.hostName(h)) }
 
 // mount is what a hypervisor does at the end of its boot. It may hold locks from then on.
 func (s *nfsServer) mount(h *Host) {
