@@ -44,6 +44,8 @@ type MapHost struct {
 	Maintenance bool             `json:"maintenance,omitempty"`
 	// NoNewVMs is set while it is fenced and not released, cut off from storage or being removed.
 	NoNewVMs bool `json:"no_new_vms,omitempty"`
+	// Hardware is set only if it is degraded or failing.
+	Hardware HardwareState `json:"hardware,omitempty"`
 	// Moved counts the VMs that were restarted on other hosts because of its present failure.
 	Moved int `json:"moved,omitempty"`
 	// Load is from its latest report.

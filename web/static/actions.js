@@ -32,6 +32,12 @@ function targetField(vm) {
   return { name: "to", label: "To which host?", options: [["", "Let Haven choose"], ...others.map((h) => [h.host, h.host])] };
 }
 
+/** @returns {object} the field for the host on which a VM should start */
+function startField() {
+  const hosts = (value("/v1/hosts") || []).filter((h) => h.role !== "witness" && h.verdict === "healthy");
+  return { name: "host", label: "On which host?", options: [["", "Let Haven choose"], ...hosts.map((h) => [h.host, h.host])] };
+}
+
 // power sends a power command and says what became of it.
 async function power(host, action, body) {
   const answer = await act(onHost(host, "fence/" + action), body);
@@ -76,9 +82,9 @@ const ACTIONS = {
         "The exception is a migration: until the last protected VM has left, a failure is handled as usual.",
       ],
       fields: [{
-        name: "vms", label: `What should happen to its ${itsVMs(hostOf(host))}?`, value: "migrate",
+        name: "vms", label: `What should happen to its ${itsVMs(hostOf(host))}?`, value: "migrate", remedy: "choose “Leave them running here”",
         options: [["migrate", "Live-migrate them to other hosts"], ["shutdown", "Shut them down, and start them here afterwards"], ["", "Leave them running here"]],
-      }, REASON, { name: "later", tick: true, label: "Start even if some VMs cannot migrate now" }],
+      }, REASON, { name: "later", sends: ["when_possible"], tick: true, label: "Start even if some VMs cannot migrate now" }],
       send: (v) => act(onHost(host, "maintenance"), { reason: v.reason, vms: v.vms || undefined, when_possible: v.later === "yes" || undefined }), done: `${host} is in maintenance.`,
     }),
   },
@@ -161,6 +167,13 @@ const ACTIONS = {
       fields: [REASON], send: async (v) => (await act(onHost(host, "trust-bmc"), { reason: v.reason }))?.notes?.join(" "), done: `The fence devices of ${host} are trusted again.`,
     }),
   },
+  acknowledge: {
+    role: "operator", label: "Acknowledge the faults …", run: ({ host }) => ask({
+      title: `Acknowledge the hardware faults of ${host}?`, submit: "Acknowledge",
+      says: [`Its present faults stay listed, but no longer count: Haven stops migrating VMs away from ${host}, and places VMs on it again.`, "A new fault counts as usual."],
+      fields: [WHY], send: (v) => act(onHost(host, "acknowledge"), { reason: v.reason }), done: `The faults of ${host} are acknowledged.`,
+    }),
+  },
   "cap-reset": {
     role: "operator", label: "Reset the power-off limit …", run: () => ask({
       title: "Reset the power-off limit?", danger: true, submit: "Reset the limit",
@@ -173,11 +186,19 @@ const ACTIONS = {
       const it = vmOf(vm);
       ask({
         title: `Start ${it.name}?`, submit: "Start",
-        says: [it.protected ? `It starts on ${it.owner} if it can, and otherwise on another host that fits.`
+        says: [it.protected ? `Unless you choose a host, it starts on ${it.owner} if it can, and otherwise on another host that fits.`
           : `It starts on ${it.owner}. If that host is off or has lost its definition, it starts on a host that fits.`],
-        fields: [WHY], send: (v) => act(onVM(vm, "start"), { reason: v.reason }), done: `${it.name} is starting.`,
+        fields: it.protected ? [startField(), WHY] : [WHY],
+        send: (v) => act(onVM(vm, "start"), { host: v.host || undefined, reason: v.reason }), done: `${it.name} is starting.`,
       });
     },
+  },
+  reboot: {
+    role: "operator", label: "Reboot …", run: ({ vm }) => ask({
+      title: `Reboot ${vmOf(vm).name}?`, submit: "Reboot",
+      says: ["Its guest is asked to reboot, and the VM stays on its host. A guest that ignores the request keeps running."],
+      fields: [WHY], send: (v) => act(onVM(vm, "reboot"), { reason: v.reason }), done: `The guest of ${vmOf(vm).name} was asked to reboot.`,
+    }),
   },
   shutdown: {
     role: "operator", label: "Shut down …", danger: true, run: ({ vm }) => ask({
@@ -203,7 +224,7 @@ const ACTIONS = {
         title: `Migrate ${it.name}?`, submit: "Migrate",
         says: [`The VM is live-migrated from ${it.owner}, with a short pause at the end. If no host satisfies its policy, the request is refused.`],
         fields: [targetField(it), WHY,
-          { name: "later", tick: true, label: "If it cannot migrate now, migrate it once it can" }],
+          { name: "later", sends: ["when_possible"], tick: true, label: "If it cannot migrate now, migrate it once it can" }],
         send: (v) => act(onVM(vm, "migrate"), { to: v.to || undefined, reason: v.reason, when_possible: v.later === "yes" || undefined }), done: `Migration of ${it.name} was requested.`,
       });
     },

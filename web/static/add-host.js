@@ -1,7 +1,8 @@
 // Adding a host: its invitation, and the command that joins it.
 
-import { act } from "./api.js";
-import { ask } from "./dialog.js";
+import { act, refresh } from "./api.js";
+import { joinSpare, spareMachine } from "./demo.js";
+import { ask, tell } from "./dialog.js";
 import { el, word } from "./dom.js";
 import { when } from "./words.js";
 
@@ -10,23 +11,23 @@ import { when } from "./words.js";
 
 export const INVITATIONS = "/v1/invitations";
 
-const FORCE = "Invite it even if its BMC fails the test";
-
 export function askToAddHost() {
+  const spare = spareMachine();
   ask({
     title: "Add a host", submit: "Create the join command",
-    says: ["Haven tests the host's BMC, and gives you one command to run on the host. Install Haven and mount the shared storage there first."],
+    says: ["Haven tests the host's BMC, and gives you one command to run on the host. Install Haven and mount the shared storage there first.",
+      spare && `The demo has one spare machine, ${spare.host}. It is entered below.`],
     fields: [
-      { name: "host", label: "Host name", required: true },
-      { name: "kind", label: "Kind of host", options: [["", "Runs VMs, and has a BMC"], ["none", "Runs VMs, and has no BMC"], ["witness", "Witness, which runs no VMs"]] },
-      { name: "bmc", label: "BMC address" },
+      { name: "host", label: "Host name", required: true, value: spare?.host },
+      { name: "kind", sends: ["witness"], label: "Kind of host", options: [["", "Runs VMs, and has a BMC"], ["none", "Runs VMs, and has no BMC"], ["witness", "Witness, which runs no VMs"]] },
+      { name: "bmc", label: "BMC address", value: spare?.bmc },
       { name: "zone", label: "Zone, such as its rack (optional)" },
     ],
     more: [
       { name: "user", label: "BMC user", hint: "Empty for the cluster's." },
       { name: "password", label: "BMC password", hint: "Empty for the cluster's.", secret: true },
       { name: "address", label: "Management address", hint: "If empty, it is found when the host joins." },
-      { name: "force", tick: true, label: FORCE },
+      { name: "force", tick: true, label: "Invite it even if its BMC fails the test" },
     ],
     send: invite,
   });
@@ -46,7 +47,7 @@ async function invite(v) {
 /** @type {(request: object) => Promise<HTMLElement | {askNext: object}>} */
 const send = (request) => act(INVITATIONS, request).then(joinCommand, (error) => {
   if (error.problem && error.problem.bmc_key) return { askNext: keyQuestion(request, error.problem.bmc_key) };
-  throw new Error(error.message.replace("use --force", `select “${FORCE}” under “More options”`));
+  throw error;
 });
 
 /** @type {(request: object, key: {address: string, pin: string}) => object} The dialog that accepts a BMC's key. */
@@ -61,14 +62,64 @@ const keyQuestion = (request, key) => ({
   send: () => send({ ...request, bmc_pin: key.pin }),
 });
 
-/** @type {(i: NewInvitation) => HTMLElement} The token is kept nowhere but in this element. */
-const joinCommand = (i) => el("div", { class: "stack" },
+/**
+ * The token is kept nowhere but in the element that is returned.
+ * @param {NewInvitation} i
+ * @returns {HTMLElement}
+ */
+function joinCommand(i) {
+  const command = el("code", { class: "command" }, "haven join " + i.token);
+  const result = el("span", { role: "status" });
+  return el("div", { class: "stack" }, joinNotes(i), command,
+    el("div", { class: "toolbar" }, stepButton("Copy", result, () => copy(command)),
+      spareMachine() && stepButton(`Run it on ${i.host}`, result, () => runInDemo(i)), result));
+}
+
+/**
+ * @param {string} label
+ * @param {HTMLElement} result shows what the step returns, or why it failed
+ * @param {() => Promise<string>} step
+ * @returns {HTMLElement}
+ */
+function stepButton(label, result, step) {
+  const button = el("button", { type: "button" }, label);
+  button.addEventListener("click", async () => {
+    button.disabled = true;
+    result.textContent = await step().catch((error) => `Not done: ${error.message}`);
+    button.disabled = false;
+    button.focus();
+  });
+  return button;
+}
+
+/** @param {HTMLElement} command */
+async function copy(command) {
+  try {
+    await navigator.clipboard.writeText(command.textContent || "");
+    return "Copied.";
+  } catch {
+    getSelection()?.selectAllChildren(command);
+    return "This browser does not let the page copy. The command is selected: press Ctrl+C.";
+  }
+}
+
+/** @param {NewInvitation} i */
+async function runInDemo(i) {
+  await joinSpare(i.token);
+  document.querySelector("dialog")?.close();
+  tell(`${i.host} has joined the cluster.`);
+  refresh();
+  return "";
+}
+
+/** @type {(i: NewInvitation) => unknown[]} */
+const joinNotes = (i) => [
   (i.warnings || []).map((text) => el("p", { class: "note warn" }, text)),
   (i.tested || []).map((device) => el("p", null, word(`Fence device ${device} passed its test.`, "good"))),
   i.replaced && el("p", null, `The earlier command for ${i.host} no longer works.`),
   !i.signer && el("p", { class: "note warn" }, "This cluster has no signer, so the host needs a certificate from your CA; see ", el("code", null, "haven join --help"), "."),
   el("p", null, `Run this as root on ${i.host}. It works once, until ${when(i.until)}, and is not shown again.`),
-  el("code", { class: "command" }, "haven join " + i.token));
+];
 
 /** @param {string} host */
 export function askToUninvite(host) {

@@ -1,10 +1,10 @@
 // The page: which view is shown, what it needs from the API, and how fresh that is.
 
-import { failure, follow, listen, live, refresh, value } from "./api.js";
+import { failure, follow, listen, live, read, refresh, value } from "./api.js";
 import { firstProblem, nextStep, plannedWork } from "./banner.js";
 import { about, capacity, fencing, raft } from "./cluster.js";
 import { ageNote, isOutdated, isSilent, loginAdvice, otherHosts, silentHeadline } from "./contact.js";
-import { isDemo, demoNeeds } from "./demo.js";
+import { isDemo, demoNeeds, room } from "./demo.js";
 import { el, show } from "./dom.js";
 import { audit } from "./audit.js";
 import { downtime } from "./downtime.js";
@@ -15,6 +15,7 @@ import { overview } from "./overview.js";
 import { readiness } from "./readiness.js";
 import { rebalance } from "./rebalance.js";
 import { roll } from "./roll.js";
+import { rules } from "./rules.js";
 import { learnWho, loginForm, me, unknown, useLink, whoFailure } from "./session.js";
 import { settings } from "./settings.js";
 import { stores } from "./stores.js";
@@ -28,7 +29,7 @@ const ALONE_MS = 2000;    // without a stream of events
 const HIDDEN_MS = 20000;
 const MS_PER_VM = 0.75;   // the answers of a large cluster are large, so it is polled less often
 
-const VIEWS = { "": overview, hosts, vms, incidents, downtime, readiness, drills, capacity, stores, fencing, raft, audit, settings, roll, rebalance };
+const VIEWS = { "": overview, hosts, vms, rules, incidents, downtime, readiness, drills, capacity, stores, fencing, raft, audit, settings, roll, rebalance };
 const STATUS = "/v1/status";
 
 /** @type {(text: string) => string} A mistyped address must not stop the page. */
@@ -86,7 +87,7 @@ function render() {
   }
   const title = titleOf(name, thing);
   const had = $("view").contains(document.activeElement);
-  show($("view"), el("h2", { id: "title", tabindex: "-1", "data-key": "title" }, title), unknown() ? loginForm() : me() && VIEWS[name].render(thing, query));
+  show($("view"), el("h2", { id: "title", tabindex: "-1", "data-key": "title" }, title), unknown() ? loginForm() : me() ? VIEWS[name].render(thing, query) : room(query));
   // Who was at something that is gone goes on from the title, not from the top of the page.
   if (had && !$("view").contains(document.activeElement)) $("title").focus({ preventScroll: true });
 }
@@ -191,6 +192,7 @@ async function begin() {
   await useLink();
   place = placeNow();
   while (!me()) {
+    await Promise.all(demoNeeds().map(read)); // The demo's hosts may all be off.
     if (!unknown()) await learnWho(); // else the login does
     render();
     if (!me()) await new Promise((resolve) => setTimeout(resolve, unknown() ? 200 : ALONE_MS));

@@ -15,16 +15,28 @@ export const demoNeeds = () => (isDemo ? [TRUTH] : []);
 const PARTS = [
   ["power", "Cut power", "Power on"], ["mains", "Cut mains (BMC too)", "Restore mains"], ["network", "Unplug network", "Plug in network"],
   ["storage", "Hang storage", "Resume storage"], ["agent", "Kill agent", "Start agent"], ["bmc", "Disconnect BMC", "Reconnect BMC"],
+  ["fan", "Break fan", "Repair fan"],
 ];
 
 // chosen is the name of the host that the switches act on.
 let chosen = "";
 
+/** @type {() => {host: string, bmc: string} | undefined} the machine that can be added to the demo's cluster */
+export const spareMachine = () => value(TRUTH)?.spare;
+
+/** @type {(token: string) => Promise<void>} runs a join command on the spare machine */
+export const joinSpare = (token) => act("/demo/join", { token });
+
 // room has the switches of one machine, in a bar that leaves the map in sight.
-export function room() {
+export function room(query) {
   const truth = value(TRUTH);
   if (!truth) return null;
+  if (truth.hosts.some((h) => h.host === query.get("host"))) chosen = query.get("host");
   const host = truth.hosts.find((h) => h.host === chosen) || truth.hosts[0];
+  queueMicrotask(() => { // A list that has been used no longer follows its attributes.
+    const list = document.getElementById("machine");
+    if (list && list.value !== host.host) list.value = host.host;
+  });
   const broken = (h) => PARTS.some(([part]) => !h[part]);
   const runs = (h) => plural(truth.vms.filter((vm) => vm.runs_on.includes(h.host)).length, "VM");
   const lost = truth.vms.filter((vm) => vm.runs_on.length === 0).length;
@@ -53,6 +65,11 @@ export function simulationLog() {
 document.addEventListener("change", (event) => {
   if (event.target.id !== "machine") return;
   chosen = event.target.value;
+  const query = new URLSearchParams(location.hash.split("?")[1]);
+  if (query.has("host")) { // The map's selection follows.
+    query.set("host", chosen);
+    location.hash = "#/?" + query;
+  }
   dispatchEvent(new Event("redraw"));
 });
 
@@ -67,4 +84,5 @@ document.addEventListener("click", async (event) => {
   }
   pressed.removeAttribute("aria-busy");
   await read(TRUTH);
+  dispatchEvent(new Event("redraw"));
 });

@@ -2,10 +2,12 @@
 
 import { el } from "./dom.js";
 
-// matches says whether every word of the filter is in one of the texts.
+// matches says whether every word of the filter is in one of the texts. "protected" is not in its opposite.
 export function matches(filter, ...texts) {
   const all = texts.filter(Boolean).join("\n").toLowerCase();
-  return filter.toLowerCase().split(/\s+/).every((part) => all.includes(part));
+  const parts = filter.toLowerCase().split(/\s+/);
+  const wantsProtected = (part) => part.length > 2 && "protected".startsWith(part) && !parts.includes("not");
+  return parts.every((part) => (wantsProtected(part) ? all.replace(/(un|not )protected/g, "") : all).includes(part));
 }
 
 export function filterBox(label, example, filter, count) {

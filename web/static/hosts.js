@@ -8,9 +8,10 @@ import { testResult } from "./device-test.js";
 import { dim, el, facts, link, part, section, word } from "./dom.js";
 import { observations } from "./evidence.js";
 import { duration, loading, migrationProgress } from "./format.js";
+import { acknowledgeButton, faultNotes, hardwareRank, hardwareSection, hardwareWord } from "./hardware.js";
 import { invitedHosts } from "./invited-hosts.js";
 import { MAP, PATH_TONES, VM_TONES, hostState, pathName, stateAge, urgency, vmState, vmStates } from "./map-model.js";
-import { canFail } from "./map-panel.js";
+import { canFail, hostPath } from "./map-panel.js";
 import { actionsRequired } from "./required.js";
 import { deviceButtons, hostFencing, settingsNeeds } from "./settings.js";
 import { list, table } from "./table.js";
@@ -96,9 +97,10 @@ function hostTable(all) {
     { head: "Network", cell: (h) => pathCell(h.host, "network", h.network) },
     { head: "Storage", cell: (h) => pathCell(h.host, "store", h.storage) },
     { head: "BMC", cell: (h) => pathCell(h.host, "bmc", h.power) },
+    all.some((h) => h.hardware) && { head: "Hardware", sort: (h) => hardwareRank(h.hardware?.state), cell: (h) => h.role !== "witness" && hardwareWord(h.hardware) },
     { head: "VMs", sort: (h) => onMap(h.host)?.vms?.length ?? h.vms, cell: (h) => (onMap(h.host) ? el("span", { class: "name" }, vmStates(onMap(h.host)) || (h.proof ? "none left" : "none")) : h.vms) },
     { head: "Free memory", number: true, sort: free, cell: (h) => free(h) !== undefined && `${memory(free(h))} of ${memory(h.load.memory_mib)}` },
-    { head: "Notes", cell: (h) => el("div", { class: "remarks" }, h.verdict !== "healthy" && el("div", null, h.explanation_text || h.explanation), remarks(h).map((text) => el("div", { class: "warn" }, text))) },
+    { head: "Notes", cell: (h) => el("div", { class: "remarks" }, h.verdict !== "healthy" && el("div", null, h.explanation_text || h.explanation), remarks(h).map((text) => el("div", { class: "warn" }, text)), faultNotes(h.hardware)) },
   ].filter(Boolean);
   return list("Hosts", [...all].sort((a, b) => rank(b) - rank(a)), (h) => h.host, columns, {
     address: true, noun: "host", example: "name, zone or state",
@@ -108,9 +110,12 @@ function hostTable(all) {
 
 const decisions = (id) => `/v1/hosts/${encodeURIComponent(id)}/decisions`;
 
+/** @type {(id: string) => string[]} Only the answer about one host lists its parts. */
+const partsNeeds = (id) => (value("/v1/hosts")?.some((host) => host.host === id && host.hardware) ? [hostPath(id)] : []);
+
 export const hosts = {
   title: "Hosts",
-  needs: (id, query) => (id ? ["/v1/hosts", ...(onFencingTab(query) ? settingsNeeds(id) : [MAP, decisions(id)])] : ["/v1/hosts", MAP, INVITATIONS]),
+  needs: (id, query) => (id ? ["/v1/hosts", ...(onFencingTab(query) ? settingsNeeds(id) : [MAP, decisions(id), ...partsNeeds(id)])] : ["/v1/hosts", MAP, INVITATIONS]),
   render: (id, query) => (id ? tabs(id, onFencingTab(query)) : value("/v1/hosts") ? [el("div", { class: "buttons" }, button("add-host")), hostTable(value("/v1/hosts")), invitedHosts()] : loading("/v1/hosts")),
 };
 
@@ -143,6 +148,7 @@ function one(id) {
     host.summary ? el("div", { class: "card host-summary", "data-key": "summary" }, paragraphs(host.summary, host, host.summary.severity !== "ok")) : actionsRequired(host.action_required, false),
     remarks(host).map((text, i) => el("p", { class: "note warn", "data-key": "remark " + i }, text)),
     mapped && canFail(mapped) && el("p", { "data-key": "what-if" }, link("?host=" + encodeURIComponent(id), `What if ${id} failed now?`)),
+    hardwareSection(id, host.hardware && { ...host.hardware, parts: value(hostPath(id))?.hardware?.parts }),
     section("Paths", mapped && table("Paths of " + id, ["Path", "State"], mapped.paths.map((path) => ({
       key: `${path.kind} ${path.name}`, cells: [path.name ? "Store " + path.name : pathName(path), el("div", { class: "path" }, word(path.text, PATH_TONES[path.state]))],
     }))), evidence(host)),
@@ -192,6 +198,7 @@ function hostActions(host) {
     fenced && [button("blink", on), button("fence-test", on)],
     host.role !== "witness" && host.verdict === "healthy" && button("drill", on),
     host.fenced && button("release", on),
+    acknowledgeButton(host.host, host.hardware),
     host.verdict !== "healthy" && !host.proof && host.role !== "witness" && button("confirm-dead", on),
     fenced && (host.power.state === "off" || (host.proof && host.power.state !== "on") ? button("power-on", on) : button("power-off", on)),
     (host.wrong_device || (host.devices || []).some((d) => d.failed === "identity")) && button("trust-bmc", on));

@@ -68,6 +68,7 @@ function tiles(host, arriving, drawing) {
 /** @type {(host: MapHost) => Array<string | boolean | undefined>} */
 const badges = (host) => [
   host.vote === "master" && "master", host.role === "witness" && "witness",
+  host.hardware && host.maintenance && "hardware " + host.hardware,
   host.maintenance && host.state !== "up" && "maintenance", host.no_new_vms && host.state === "up" && !host.maintenance && "takes no VMs",
 ].filter(Boolean);
 

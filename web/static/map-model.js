@@ -49,6 +49,7 @@ import { faultOf, plural } from "./words.js";
  * @property {string} [incident]
  * @property {boolean} [maintenance]
  * @property {boolean} [no_new_vms]
+ * @property {string} [hardware] degraded or failing
  * @property {number} [moved] how many VMs its present failure has moved to other hosts
  * @property {Load} [load]
  * @property {MapPath[]} [paths]
@@ -70,6 +71,7 @@ const HOST_STATES = {
   up: ["Healthy", "good"], suspect: ["Not responding", "warn"], degraded: ["Degraded", "warn"], down: ["Failed", "bad"],
   off: ["Confirmed off", "bad"], "on-again": ["On, not rejoined", "warn"], stopped: ["Agent stopped", "none"], unknown: ["Unknown", "none"],
   "was-up": ["Was up", "none"], maintenance: ["Maintenance", "busy"], warning: ["Warning", "warn"],
+  "hardware-degraded": ["Hardware degraded", "warn"], "hardware-failing": ["Hardware failing", "bad"],
 };
 
 /** @type {Object<string, string>} more exact labels, by verdict */
@@ -85,6 +87,7 @@ function shownState(host) {
   if (host.state !== "up") return host.state;
   if (isSilent()) return "was-up";
   if (host.maintenance) return "maintenance";
+  if (host.hardware) return "hardware-" + host.hardware;
   return (host.paths || []).some(isBroken) ? "warning" : "up";
 }
 
@@ -108,7 +111,7 @@ export function stateAge(mapped, host) {
   switch (mapped && shownState(mapped)) {
     case "maintenance": return since(host.maintenance);
     case "off": return since(host.proof);
-    case "warning": case "on-again": return undefined;
+    case "warning": case "on-again": case "hardware-degraded": case "hardware-failing": return undefined;
     default: return host.verdict_age_ms;
   }
 }
@@ -142,15 +145,15 @@ export function urgency(host) {
   const vms = host.vms || [];
   if (vms.some((vm) => vm.state === "down")) return 4;
   if (isDark(host)) return 3;
-  if (host.state !== "up" || vms.some((vm) => vm.state === "paused" || vm.state === "unknown" || faultOf(vm))) return 2;
-  return (host.paths || []).some(isBroken) ? 1 : 0;
+  if (host.state !== "up" || host.hardware === "failing" || vms.some((vm) => vm.state === "paused" || vm.state === "unknown" || faultOf(vm))) return 2;
+  return host.hardware || (host.paths || []).some(isBroken) ? 1 : 0;
 }
 
 /** @type {(filter: string, host: MapHost) => boolean} */
 const hostMatches = (filter, host) => matches(filter, host.host, host.zone, hostState(host)[0], host.verdict, host.role === "witness" && "witness", host.vote === "master" && "master");
 
 /** @type {(filter: string, vm: MapVM, host: MapHost) => boolean} */
-export const vmMatches = (filter, vm, host) => filter.trim() !== "" && matches(filter, vm.name, vmState(vm, host), vm.manager, vm.unprotected && "unprotected");
+export const vmMatches = (filter, vm, host) => filter.trim() !== "" && matches(filter, vm.name, vmState(vm, host), vm.manager, vm.unprotected ? "unprotected, not protected" : "protected");
 
 /**
  * @param {MapHost[]} hosts

@@ -5,6 +5,7 @@ import { live, value } from "./api.js";
 import { SEVERITY_TONES, firstProblem, paragraphs, summariesOf } from "./banner.js";
 import { isOutdated } from "./contact.js";
 import { el, link, word } from "./dom.js";
+import { faultsPanel } from "./hardware.js";
 import { VM_TONES, hostState, isDark, mapAddress, vmState } from "./map-model.js";
 import { vmList, whatIfSection } from "./whatif.js";
 import { plural, when } from "./words.js";
@@ -20,6 +21,9 @@ const SAME_MOMENT_MS = 5000; // An incident opens some seconds after the first v
 /** @type {(host: string) => string} */
 export const hostPath = (host) => "/v1/hosts/" + encodeURIComponent(host);
 
+/** @type {(host: MapHost) => boolean} whether its panel needs more than the map has */
+export const inTrouble = (host) => host.state !== "up" || Boolean(host.hardware);
+
 /** @type {(host: MapHost) => boolean} whether it makes sense to ask what its failure would do */
 export const canFail = (host) => host.role !== "witness" && !isDark(host);
 
@@ -30,12 +34,14 @@ export const canFail = (host) => host.role !== "witness" && !isDark(host);
  * @returns {HTMLElement}
  */
 export function hostPanel(host, answer, query) {
-  const summary = host.state !== "up" && value(hostPath(host.host))?.summary;
+  const details = inTrouble(host) ? value(hostPath(host.host)) : undefined;
+  const summary = details?.summary;
   return el("aside", { class: "panel", "aria-label": "Selected host", "data-key": "host " + host.host }, el("div", { class: "card" },
     el("div", { class: "panel-head" }, el("h3", null, host.host), word(...hostState(host)),
       el("a", { id: "close-host", href: mapAddress(query, { host: "", case: "" }) }, "Close")),
     el("p", { class: "links" }, link("hosts/" + encodeURIComponent(host.host), "Details and actions"), host.incident && link("incidents/" + host.incident, "Incident")),
     summary && paragraphs(summary, value("/v1/status"), true),
+    faultsPanel(host.host, details?.hardware),
     host.role === "witness" && el("p", null, "A witness votes and runs no VMs."),
     canFail(host) && whatIfSection(host.host, answer, query),
     !answer && vmList("vms", "VMs on this host", host.vms || [], (vm) => [word(vmState(vm, host), VM_TONES[vmState(vm, host)]), vm.why && el("span", { class: "why" }, vm.why)])));

@@ -8,7 +8,7 @@ import { el, link, name, section } from "./dom.js";
 import { loading } from "./format.js";
 import { clusterMap } from "./map.js";
 import { MAP } from "./map-model.js";
-import { canFail, hostPanel, hostPath, newsPanel } from "./map-panel.js";
+import { canFail, hostPanel, hostPath, inTrouble, newsPanel } from "./map-panel.js";
 import { recoveryState } from "./readiness.js";
 import { table } from "./table.js";
 import { chosenCase, whatIf } from "./whatif.js";
@@ -30,11 +30,11 @@ function timerTexts(timers) {
 
 export const overview = {
   title: "Overview",
-  needs: (_, query) => [MAP, ...(selectedHost(query) && selectedHost(query).state !== "up" ? [hostPath(query.get("host"))] : [])],
+  needs: (_, query) => [MAP, ...(selectedHost(query) && inTrouble(selectedHost(query)) ? [hostPath(query.get("host"))] : [])],
   render: (_, query) => {
     const status = value("/v1/status");
-    if (!status) return loading("/v1/status");
-    return [room(), tiles(status), stage(status, query)];
+    if (!status) return [room(query), loading("/v1/status")];
+    return [room(query), tiles(status), stage(status, query)];
   },
 };
 

@@ -1,8 +1,11 @@
 // How a VM is treated: its policy, and whether it is protected.
 
 import { act, read, value } from "./api.js";
+import { invalid } from "./causes.js";
 import { ask } from "./dialog.js";
+import { el } from "./dom.js";
 import { choiceText, sourceText } from "./policy-labels.js";
+import { parseStartAfter, startAfterText } from "./start-after.js";
 
 export const vmPath = (vm) => "/v1/vms/" + encodeURIComponent(vm);
 
@@ -20,14 +23,16 @@ const LISTS = {
   allowed_hosts: ["Allowed hosts", "kvm-01, kvm-02", (s) => s, (s) => s],
   preferred_hosts: ["Preferred hosts", "kvm-01", (s) => s, (s) => s],
   groups: ["Groups", "web/keep-apart/strict", (g) => [g.name, g.rule, g.strength].filter(Boolean).join("/"), (text) => {
-    const [name, rule, strength] = text.split("/");
+    const [name, rule, strength, ...more] = text.split("/");
+    if (more.length > 0) throw invalid("groups", `"${text}" has more parts than a name, a rule and a strength`);
     return { name, rule, strength };
   }],
-  start_after: ["Starts after", "db-1/delay:60", (a) => [a.vm, a.ready, a.timeout_s].filter(Boolean).join("/"), (text) => {
-    const [vm, ready, timeout] = text.split("/");
-    return { vm, ready, timeout_s: timeout ? Number(timeout) : undefined };
-  }],
+  start_after: ["Starts after", "db-1/delay:60 or db-1/tcp:5432/5m", startAfterText, parseStartAfter],
 };
+const RESTARTS = "Restarts per hour on the same host";
+
+/** @type {(name: string) => string} */
+export const fieldLabel = (name) => (name === "restarts_in_place" ? RESTARTS : (CHOICES[name] || LISTS[name])?.[0] || name);
 
 // unsaid tells what counts for a field that has no value.
 export const unsaid = (name) => ({ allowed_hosts: "Any host", preferred_hosts: "No preference", groups: "None", start_after: "No other VM" })[name] || "As in Haven's configuration";
@@ -42,7 +47,7 @@ export function policyInForce({ policy = {}, configured = {} }) {
 export function policyWords(policy) {
   return [
     ...Object.entries(CHOICES).map(([name, [label]]) => [name, label, choiceText(name, policy[name])]),
-    ["restarts_in_place", "Restarts per hour on the same host", policy.restarts_in_place === undefined ? "" : String(policy.restarts_in_place)],
+    ["restarts_in_place", RESTARTS, policy.restarts_in_place === undefined ? "" : String(policy.restarts_in_place)],
     ...Object.entries(LISTS).map(([name, [label, , write]]) => [name, label, (policy[name] || []).map(write).join(", ")]),
   ];
 }
@@ -58,30 +63,37 @@ export async function askPolicy(vm) {
   const now = (name, text) => `Now: ${text || unsaid(name)} (${sourceText((counts.from || {})[name])})`;
   const words = Object.fromEntries(policyWords(counts).map(([name, , text]) => [name, text]));
   const list = (name) => (said[name] ? said[name].map(LISTS[name][2]).join(", ") || "none" : "");
+  const fields = [
+    ...Object.entries(CHOICES).map(([name, [label, options]]) => ({ name, label, value: said[name] || "", hint: now(name, words[name]), options: [["", "Not set here"], ...options.map((o) => [o, choiceText(name, o)])] })),
+    { name: "restarts_in_place", label: RESTARTS, number: true, min: 0, max: 100, value: String(said.restarts_in_place ?? ""), hint: now("restarts_in_place", words.restarts_in_place) },
+    ...Object.entries(LISTS).map(([name, [label, example]]) => ({ name, label, value: list(name), hint: `For example ${example}, or “none”. ${now(name, words[name])}` })),
+  ];
   ask({
     title: `Policy of ${detail.name}`, submit: "Save",
     says: ["These settings override the policy in the VM's libvirt definition. Saving does not restart the VM."],
-    fields: [
-      ...Object.entries(CHOICES).map(([name, [label, options]]) => ({ name, label, value: said[name] || "", hint: now(name, words[name]), options: [["", "Not set here"], ...options.map((o) => [o, choiceText(name, o)])] })),
-      { name: "restarts_in_place", label: "Restarts per hour on the same host", number: true, min: 0, max: 100, value: said.restarts_in_place, hint: now("restarts_in_place", words.restarts_in_place) },
-      ...Object.entries(LISTS).map(([name, [label, example]]) => ({ name, label, value: list(name), hint: `For example ${example}, or “none”. ${now(name, words[name])}` })),
-      { name: "reason", label: "Reason (optional)" },
-    ],
+    fields: [...fields, { name: "reason", label: "Reason (optional)" }, { name: "force", tick: true, hidden: true, label: "Save it anyway" }],
     send: async (v) => {
       const set = {};
       const clear = [];
-      for (const name of [...Object.keys(CHOICES), "restarts_in_place", ...Object.keys(LISTS)]) {
+      // Somebody else may have changed the other fields since the dialog opened.
+      const changed = fields.filter((field) => v[field.name].trim() !== field.value);
+      if (changed.length === 0) return `You changed nothing in the policy of ${detail.name}.`;
+      for (const { name } of changed) {
         const text = v[name].trim();
-        if (text === "") {
-          if (said[name] !== undefined && said[name] !== "") clear.push(name);
-        } else if (LISTS[name]) set[name] = text === "none" ? [] : text.split(",").map((part) => LISTS[name][3](part.trim()));
+        if (text === "") clear.push(name);
+        else if (LISTS[name]) set[name] = text === "none" ? [] : text.split(",").map((part) => LISTS[name][3](part.trim()));
         else set[name] = name === "restarts_in_place" ? Number(text) : text;
       }
-      await act(vmPath(vm) + "/policy", { set, clear, reason: v.reason });
+      const { problems } = await act(vmPath(vm) + "/policy", { set, clear, reason: v.reason, force: v.force === "yes" || undefined });
+      return problems && el("div", { class: "stack", role: "status" }, el("p", null, "The policy is saved, but check this:"),
+        problems.map((text) => el("p", { class: "note warn" }, problemText(text))));
     },
     done: `The policy of ${detail.name} is saved.`,
   });
 }
+
+/** @type {(text: string) => string} A problem of a policy begins with the name of its field, which becomes its label. */
+export const problemText = (text) => text.replace(/^([a-z_]+)(?:\[\d+\])?(?:\.[a-z_]+)?(?=: )/, (all, name) => (fieldLabel(name) === name ? all : fieldLabel(name)));
 
 export async function askProtection(vm) {
   await read(vmPath(vm));

@@ -32,6 +32,7 @@ function view(r) {
   return [
     el("p", { class: "lead" }, el("span", { class: "word " + (running ? "busy" : r.blocked || moves.length + remaining.length > 0 ? "warn" : "good") }), r.sentence),
     el("p", { class: "dim" }, "Haven looks for live migrations that make every host failure survivable, repair placement rules, or relieve an overloaded host. ",
+      "Last, it spreads the VMs evenly over the hosts. ",
       r.mode === "auto" ? "It starts them by itself." : "It starts them only on request."),
     el("div", { class: "buttons" }, running ? button("rebalance-cancel") : moves.length > 0 && button("rebalance")),
     moves.length > 0 && section("Proposal", table("Proposed migrations", HEADS, moves.map((move, i) => row(move, i)), { noun: "migration" })),

@@ -1,6 +1,7 @@
 // The dialogs that plan, start and control a roll.
 
 import { act, read } from "./api.js";
+import { explainCauses } from "./causes.js";
 import { ask } from "./dialog.js";
 import { plural } from "./words.js";
 
@@ -31,23 +32,31 @@ const requestOf = (v) => ({
   run_timeout_ms: Number(v.runtime) * MINUTE_MS, boot_timeout_ms: Number(v.boottime) * MINUTE_MS, force: v.force === "yes",
 });
 
+/** @type {(name: string, label: string, more: object) => import("./causes.js").Field & {value: string}} */
+const field = (name, label, more) => ({ name, label, value: draft.fields[name], ...more });
+
+const planFields = () => ({
+  fields: [
+    field("run", "Program to run on each host", { code: true, hint: "Its full path and arguments. It must be in allowed_programs on each host. Empty to only reboot." }),
+    field("reboot", "Reboot each host", { tick: true }),
+    field("stop", "VMs to shut down instead of migrating (optional)", { hint: "Separated by commas. No other VM is stopped." }),
+  ],
+  more: [
+    field("hosts", "Only these hosts", { hint: "Separated by commas." }),
+    field("check", "Program that must succeed before the next host", { code: true }),
+    field("runtime", "Time limit for a program, in minutes", { number: true, min: 1 }),
+    field("boottime", "Time limit for a reboot, in minutes", { number: true, min: 1 }),
+    field("force", "Go on even if failover is not ready", { tick: true }),
+  ],
+});
+
+/** @type {(plan: import("./roll.js").Roll) => string[]} why a roll cannot start, with the names of the dialog's fields */
+export const planProblems = ({ causes, problems = [] }) => causes?.map((cause) => explainCauses([cause], Object.values(planFields()).flat())) || problems;
+
 export function askToPlanRoll() {
-  /** @type {(name: string, label: string, more: object) => object} */
-  const field = (name, label, more) => ({ name, label, value: draft.fields[name], ...more });
   ask({
     title: "Plan a roll", submit: "Show the plan", says: ["Before anything changes, you see which VMs would migrate or be shut down."],
-    fields: [
-      field("run", "Program to run on each host", { code: true, hint: "Its full path and arguments. It must be in allowed_programs on each host. Empty to only reboot." }),
-      field("reboot", "Reboot each host", { tick: true }),
-      field("stop", "VMs to shut down instead of migrating (optional)", { hint: "Separated by commas. No other VM is stopped." }),
-    ],
-    more: [
-      field("hosts", "Only these hosts", { hint: "Separated by commas." }),
-      field("check", "Program that must succeed before the next host", { code: true }),
-      field("runtime", "Time limit for a program, in minutes", { number: true, min: 1 }),
-      field("boottime", "Time limit for a reboot, in minutes", { number: true, min: 1 }),
-      field("force", "Go on even if failover is not ready", { tick: true }),
-    ],
+    ...planFields(),
     send: async (/** @type {Record<string, string>} */ fields) => {
       if (!fields.run.trim() && !fields.reboot) throw new Error("Enter a program, or select “Reboot each host”.");
       Object.assign(draft, { fields, plan: await act(ROLL, { ...requestOf(fields), dry_run: true }) });

@@ -3,7 +3,7 @@
 import { button } from "./actions.js";
 import { el, facts, link, section, word } from "./dom.js";
 import { duration, fromMaster } from "./format.js";
-import { ROLL, commandLine, draft } from "./roll-dialogs.js";
+import { ROLL, commandLine, draft, planProblems } from "./roll-dialogs.js";
 import { may } from "./session.js";
 import { table } from "./table.js";
 import { when } from "./words.js";
@@ -34,6 +34,7 @@ import { when } from "./words.js";
  * @property {string} [detail]
  * @property {RollHost[]} [hosts]
  * @property {string[]} [problems]
+ * @property {import("./causes.js").Cause[]} [causes] the problems, without flags of the command line
  * @property {boolean} [confirm]
  */
 
@@ -77,7 +78,8 @@ const settingsOf = (r) => facts(
 
 /** @param {Roll} plan */
 function planView(plan) {
-  const { problems = [], hosts = [] } = plan;
+  const { hosts = [] } = plan;
+  const problems = planProblems(plan);
   return [
     el("p", { class: "lead" }, problems.length > 0 ? word("This roll cannot start.", "bad") : "This is the plan. Nothing has changed yet."),
     problems.map((text) => el("p", { class: "note bad" }, text)),

@@ -1,6 +1,7 @@
 // Unsaved edits of the settings. They are kept outside the page, which is redrawn all the time.
 
 import { value } from "./api.js";
+import { invalid } from "./causes.js";
 import { configPath, infoOf, namesBelow, SECRET, splitKey, textOf, valueOf, within } from "./settings-keys.js";
 
 /** @typedef {import("./settings-keys.js").Settings} Settings */
@@ -14,6 +15,7 @@ import { configPath, infoOf, namesBelow, SECRET, splitKey, textOf, valueOf, with
  * @property {Set<string>} added New devices and recipients.
  * @property {Set<string>} removed Sections to remove.
  * @property {string} refusal Why the last attempt to save failed.
+ * @property {string[]} [refused] The keys that the refusal is about.
  */
 
 const LISTS = ["notify.email", "notify.snmp", "notify.webhook"];
@@ -175,7 +177,7 @@ export function requestOf(draft) {
   }
   for (const section of draft.added) {
     const name = section + ".name";
-    if (infoOf(name).type === "name" && !request.set[saved(name)]) throw Object.assign(new Error(`${saved(name)}: the new recipient needs a name`), { status: 400 });
+    if (infoOf(name).type === "name" && !request.set[saved(name)]) throw invalid(saved(name), "the new recipient needs a name");
   }
   for (const [key, secret] of draft.secrets) {
     const name = secretName(draft, key, saved(key), Object.keys(request.secrets));

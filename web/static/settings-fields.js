@@ -3,7 +3,7 @@
 import { el } from "./dom.js";
 import { may } from "./session.js";
 import { draftOf, edit, redraw, savedKeys, typed } from "./settings-draft.js";
-import { infoOf, isMultiline, parentKey, SECRET, textOf } from "./settings-keys.js";
+import { infoOf, isMultiline, keyPart, parentKey, SECRET, textOf } from "./settings-keys.js";
 
 /** @typedef {import("./settings-draft.js").Draft} Draft */
 /** @typedef {HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement} Control */
@@ -74,7 +74,7 @@ export function setting(draft, key, field) {
   const reset = parentKey(key) && other ? "Reset to inherited" : info.secret && "Remove";
   const common = {
     id, "data-setting": key, "data-key": "control", "aria-describedby": `${id}-origin ${id}-hint`,
-    "aria-invalid": draft.refusal && draft.refusal.includes(savedKeys(draft)(key) + ":") ? "true" : null,
+    "aria-invalid": draft.refusal && draft.refused?.includes(key) ? "true" : null,
   };
   return el("div", { class: "setting" + (changed ? " changed" : ""), "data-key": key },
     el("div", null, el("label", { for: id }, field.label), info.admin && !may("admin") && [" ", el("span", { class: "badge" }, "admin only")]),
@@ -118,6 +118,20 @@ export function fillControls(draft) {
     const text = input.type === "password" ? draft.secrets.get(key) || "" : typed(draft, key);
     if (input.value !== text) input.value = text;
   }
+}
+
+/**
+ * @param {Draft} draft
+ * @returns {import("./causes.js").Field[]} The fields of the form that is on the page, each with the title of its part.
+ */
+export function formFields(draft) {
+  const saved = savedKeys(draft);
+  return [.../** @type {NodeListOf<Control>} */ (document.querySelectorAll("[data-setting]"))].map((input) => {
+    const key = input.dataset.setting || "";
+    const byName = key.replace(/^(notify\.\w+)\.\d+/, (at, list) => `${list}.${keyPart(typed(draft, at + ".name"))}`);
+    const part = input.closest("fieldset, section")?.querySelector("legend, h3")?.textContent;
+    return { name: key, sends: [saved(key), byName], label: input.labels?.[0].textContent || key, part: part || "" };
+  });
 }
 
 /** @type {(inner: Element) => Draft} The draft of the form that contains an element. */

@@ -1,6 +1,7 @@
 // Keys of the settings, and the conversion of their values to and from the text of a form field.
 
 import { value } from "./api.js";
+import { invalid } from "./causes.js";
 
 /** @typedef {Record<string, string>} Values The keys that are set. */
 
@@ -132,7 +133,7 @@ export function valueOf(key, text) {
   if (type.startsWith("list of ")) return JSON.stringify(type === "list of names" ? lines.flatMap(split) : lines.map(unquoted));
   return JSON.stringify(Object.fromEntries(lines.map((line, i) => {
     const at = line.indexOf("=");
-    if (at < 1) throw Object.assign(new Error(`${key}: line ${i + 1} is not NAME=VALUE`), { status: 400 });
+    if (at < 1) throw invalid(key, `line ${i + 1} is not NAME=VALUE`);
     return [line.slice(0, at).trim(), unquoted(line.slice(at + 1).trim())];
   })));
 }

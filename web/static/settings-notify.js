@@ -26,6 +26,9 @@ const KINDS = {
   "notify.webhook": { title: "webhook", labels: { name: "Name", format: "Format", url: "URL", url_file: "Or a secret URL", secret_file: "Signing key", proxy_file: "HTTP proxy" } },
 };
 
+/** @type {Record<string, string>} The descriptions of these keys name other keys. */
+const HINTS = { url: "Where to post events. A chat's URL is a secret, so enter it in the next field instead." };
+
 /**
  * @param {Draft} draft
  * @returns {HTMLElement}
@@ -50,7 +53,7 @@ function recipient(draft, list, at) {
   const saved = draft.base.values[at + ".name"];
   const name = typed(draft, at + ".name");
   return el("fieldset", { "data-key": at }, el("legend", null, name ? `${name} (${title})` : `New ${title}`),
-    Object.entries(labels).map(([key, label]) => setting(draft, `${at}.${key}`, { label, hint: key.endsWith("_file") ? "" : undefined })),
+    Object.entries(labels).map(([key, label]) => setting(draft, `${at}.${key}`, { label, hint: key.endsWith("_file") ? "" : HINTS[key] })),
     el("details", { "data-key": "more" }, el("summary", null, "More settings"),
       keysOf(at).filter((key) => !labels[key]).map((key) => setting(draft, `${at}.${key}`, { label: key }))),
     el("div", { class: "buttons", "data-key": "buttons" },

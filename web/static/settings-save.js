@@ -1,10 +1,12 @@
 // Saving a draft: the preview, the request, and what to do after a refusal.
 
 import { act, read } from "./api.js";
+import { causesOf, explainCauses, fieldNamed } from "./causes.js";
 import { ask, tell } from "./dialog.js";
 import { el } from "./dom.js";
+import { may } from "./session.js";
 import { discard, isDirty, latest, rebase, redraw, requestOf } from "./settings-draft.js";
-import { draftAt } from "./settings-fields.js";
+import { draftAt, formFields } from "./settings-fields.js";
 import { CONFIG, configPath, SECRET } from "./settings-keys.js";
 
 /** @typedef {import("./settings-draft.js").Draft} Draft */
@@ -32,16 +34,28 @@ const isDeviceKey = (key) => /fencing\.(devices|levels|storage)/.test(key);
 
 /**
  * @param {Draft} draft
+ * @param {string} message of the API, which may begin with a key
+ * @returns {string} The message as a sentence, with the field's label in place of that key.
+ */
+function withLabel(draft, message) {
+  const fields = formFields(draft);
+  const [key, ...rest] = message.split(": ");
+  return explainCauses([fieldNamed(fields, key) ? { key, text: rest.join(": ") } : { text: message }], fields);
+}
+
+/**
+ * @param {Draft} draft
  * @param {Error & {status?: number}} error
  * @returns {string} The cause, and what to do.
  */
 function explain(draft, error) {
-  const cause = error.message.replace(/\.?$/, ".");
+  const cause = explainCauses(causesOf(error), formFields(draft)) || withLabel(draft, error.message);
   if (error.status === 409 && isOutdated(draft)) {
     return `Somebody else saved version ${latest(draft).version} meanwhile. Check their changes below the form, then choose “Keep my edits”.`;
   }
   if (error.status === 400) return `${cause} Correct it and save again.`;
   if (error.status === 401) return `${cause} Log in and save again.`;
+  if (error.status === 403 && may("admin")) return `${cause} Undo that edit.`;
   if (error.status === 403) return `${cause} Undo that edit, or use a token from “haven token create NAME --role admin”.`;
   if (error.status !== 409) return `${cause} If the version above the form does not change, save again.`;
   if (cause.includes("allowed_programs")) return `${cause} That file is on each host, and cannot be edited here. Then save again.`;
@@ -61,6 +75,8 @@ async function send(draft, options) {
     return await act(CONFIG, { ...requestOf(draft), ...options });
   } catch (error) {
     await read(configPath(draft.host));
+    const fields = formFields(draft);
+    draft.refused = causesOf(error).flatMap((cause) => fieldNamed(fields, cause.key)?.name || []);
     draft.refusal = explain(draft, /** @type {Error} */ (error)) + " Your edits are kept.";
     throw new Error(draft.refusal, { cause: error });
   } finally {
@@ -95,7 +111,7 @@ async function review(draft) {
       `They apply to version ${draft.base.version}.${tested ? " Changed fence devices are tested first; no power command is sent." : ""}`,
       ...changes.filter((change) => !secretKeys.includes(change.key)).map(changeLine),
       ...secretKeys.map((key) => el("span", { class: "change" }, el("code", null, key), ": ", el("b", null, "a new secret"))),
-      ...(preview.warnings || []).map((text) => el("span", { class: "warn" }, "Warning: ", text)),
+      ...(preview.warnings || []).map((text) => el("span", { class: "warn" }, "Warning: ", withLabel(draft, text))),
     ],
     fields: [{ name: "reason", label: "Reason, for the history (optional)" }, ...(tested ? [{ name: "force", tick: true, label: "Skip the test of the fence devices" }] : [])],
     send: async (/** @type {Record<string, string>} */ answers) => {

@@ -6,7 +6,7 @@ import { el, link, section } from "./dom.js";
 import { may } from "./session.js";
 import { draftOf } from "./settings-draft.js";
 import { fencingSections } from "./settings-fencing.js";
-import { fillControls, mayEdit } from "./settings-fields.js";
+import { fillControls, mayEdit, setting } from "./settings-fields.js";
 import { configPath, fencingKey, hypervisors, KEYS } from "./settings-keys.js";
 import { notifySection } from "./settings-notify.js";
 import { saveBar } from "./settings-save.js";
@@ -20,7 +20,7 @@ export const settingsNeeds = (host) => [configPath(host), KEYS];
 export const settings = {
   title: "Settings",
   needs: () => settingsNeeds(""),
-  render: () => form("", (draft) => [...fencingSections(draft), notifySection(draft), overrides(draft)]),
+  render: () => form("", (draft) => [...fencingSections(draft), hardwareSection(draft), notifySection(draft), overrides(draft)]),
 };
 
 /** @type {(host: string) => HTMLElement} */
@@ -29,6 +29,12 @@ export const hostFencing = (host) => form(host, fencingSections);
 /** @type {(host: string) => HTMLElement} */
 export const deviceButtons = (host) =>
   el("div", { class: "buttons", role: "group", "aria-label": `Fence devices of ${host}` }, button("fence-test", { host }), button("blink", { host }));
+
+/** @type {(draft: Draft) => HTMLElement} */
+const hardwareSection = (draft) => section("When a host's hardware is failing", setting(draft, "response.hardware.action", {
+  label: "Response", words: { migrate: "Migrate its VMs away", report: "Only report it", off: "Do not read sensors" },
+  hint: "Haven reads fans, power supplies, temperatures, memory and disks. It live-migrates, and stops no VM.",
+}));
 
 /**
  * @param {string} host "" for the cluster

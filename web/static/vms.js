@@ -6,12 +6,12 @@ import { dim, el, facts, link, section, word } from "./dom.js";
 import { downtimePath, outagesSection } from "./downtime.js";
 import { failoverText } from "./failover.js";
 import { duration, label, loading, migrationProgress, stateWord } from "./format.js";
-import { policyInForce, policyWords, unsaid, vmPath } from "./policy.js";
+import { policyInForce, policyWords, problemText, unsaid, vmPath } from "./policy.js";
 import { priorityRank, sourceText } from "./policy-labels.js";
 import { vmReadiness } from "./readiness.js";
 import { sentences, severityOf } from "./summary.js";
 import { list, table } from "./table.js";
-import { faultOf, memory, when } from "./words.js";
+import { faultOf, memory, plural, when } from "./words.js";
 
 // state is one word on how a VM stands: a protected one that has no host has no state.
 const state = (vm) => (vm.starting ? "ordered" : vm.protected && vm.phase !== "owned" ? vm.phase : vm.state);
@@ -40,6 +40,9 @@ function guestState(guest) {
   return guest.state === "working" ? word("working", "good") : word("not working", "bad");
 }
 
+/** @type {(pending: {to?: string, by?: string, why?: string}) => string} */
+const pendingRemark = ({ to, by, why }) => `Waiting to migrate to ${to || "another host"}${by ? ", as requested by " + by : ""}${why ? ": " + why : ""}`;
+
 function remarks(vm) {
   const move = vm.migration;
   return [
@@ -53,6 +56,7 @@ function remarks(vm) {
     vm.failback && `Failback: ${vm.failback}`,
     ...(vm.failover_problems || []).map(failoverText),
     move && !move.result && (move.waits_for ? `Waiting for its ${move.waits_for} before it migrates to ${move.to}` : `Migrating to ${move.to}: ${migrationProgress(move)}`),
+    vm.pending_move && pendingRemark(vm.pending_move),
     vm.backups?.needs_full && "The next backup must be full: its checkpoints were lost",
     vm.backups?.problem && `Cannot ${vm.backups.problem}`,
     vm.reason && vm.state !== "running" && `libvirt reports: ${vm.state} (${vm.reason})`,
@@ -70,10 +74,25 @@ export const vms = {
   render: (id) => (id ? one(id) : all()),
 };
 
+/** @type {(vm: object) => string[]} A VM's own page has its readiness among its facts. */
+const listRemarks = (vm) => [...remarks(vm), ...(vm.readiness?.hang === "no" && vm.failover !== "blocked" ? ["Failover is " + vm.readiness.text] : [])];
+
+/**
+ * @param {object[]} all the answer of /v1/vms
+ * @returns {Map<string, number>} the remarks that most VMs have, as about the quorum, with their counts
+ */
+function sharedRemarks(all) {
+  const counts = new Map();
+  for (const vm of all) for (const text of new Set(listRemarks(vm))) counts.set(text, (counts.get(text) || 0) + 1);
+  return new Map([...counts].filter(([, n]) => n > 1 && n > all.length / 2));
+}
+
 function all() {
   if (!value("/v1/vms")) return loading("/v1/vms");
   const covered = (vm) => (vm.protected || vm.recovered_by ? "protected" : "unprotected");
-  return list("VMs, their hosts and states", value("/v1/vms"), (vm) => vm.vm + vm.owner, [
+  const shared = sharedRemarks(value("/v1/vms"));
+  const own = (vm) => listRemarks(vm).filter((text) => !shared.has(text));
+  return [[...shared].map(([text, n]) => el("p", { class: "note warn", "data-key": text }, el("b", null, `${plural(n, "VM")}: `), text)), list("VMs, their hosts and states", value("/v1/vms"), (vm) => vm.vm + vm.owner, [
     { head: "VM", cell: (vm) => link("vms/" + vm.vm, vm.name), sort: (vm) => vm.name },
     { head: "State", cell: (vm) => health(vm), sort: (vm) => label(state(vm)) },
     { head: "Guest", cell: (vm) => guestState(vm.guest), sort: (vm) => vm.guest?.state || "" },
@@ -81,17 +100,18 @@ function all() {
     { head: "Protected", cell: protection, sort: covered },
     { head: "Priority", cell: (vm) => vm.priority, sort: (vm) => priorityRank(vm.priority) },
     { head: "Memory", cell: (vm) => memory(vm.memory_mib), sort: (vm) => vm.memory_mib, number: true },
-    { head: "Notes", cell: (vm) => el("div", { class: "remarks" }, remarks(vm).map((text) => el("div", { class: troubled(vm) ? "warn" : null }, text))), sort: (vm) => remarks(vm).join() },
+    { head: "Notes", cell: (vm) => el("div", { class: "remarks" }, own(vm).map((text) => el("div", { class: troubled(vm) ? "warn" : null }, text))), sort: (vm) => own(vm).join() },
   ], {
     address: true, noun: "VM", example: "name, host, state …", empty: "Haven knows no VMs yet. VMs that run on the cluster's hosts appear here.",
-    search: (vm) => [vm.name, vm.vm, vm.owner, state(vm), label(state(vm)), vm.priority, covered(vm), vm.domain, vm.hold && "held " + vm.hold.reason, vm.hold_text, faultOf(vm)],
-  });
+    search: (vm) => [vm.name, vm.vm, vm.owner, state(vm), label(state(vm)), vm.priority, covered(vm), covered(vm) === "unprotected" && "not protected", vm.domain, vm.hold && "held " + vm.hold.reason, vm.hold_text, faultOf(vm)],
+  })];
 }
 
 function one(id) {
   const vm = value(vmPath(id));
   if (!vm) return loading(vmPath(id));
   const move = vm.migration;
+  const migrating = vm.state === "running" && move && !move.result;
   const policy = policyInForce(vm);
   const off = vm.protected || vm.desired ? vm.desired === "stopped" : ["shutoff", "crashed"].includes(vm.state);
   const keptOffByPriority = vm.hold?.reason === "action-none";
@@ -99,13 +119,14 @@ function one(id) {
   return [
     el("p", { class: "lead" }, health(vm), vm.owner && [" on ", link("hosts/" + vm.owner, vm.owner)], vm.protected ? ", protected" : vm.recovered_by ? `, protected by ${vm.recovered_by}` : `, not protected: ${vm.why || vm.not_protected || ""}`),
     el("div", { class: "buttons", role: "group", "aria-label": "Actions for " + vm.name },
-      vm.state === "running" && (move && !move.result ? button("migrate-cancel", { vm: vm.vm }) : button("migrate", { vm: vm.vm })),
+      vm.to_move || migrating ? button("migrate-cancel", { vm: vm.vm }) : vm.state === "running" && button("migrate", { vm: vm.vm }),
       !vm.manager && (off || keptOffByPriority ? button("start", { vm: vm.vm }) : active && button("shutdown", { vm: vm.vm })),
+      !vm.manager && vm.state === "running" && !vm.stop_requested && !migrating && button("reboot", { vm: vm.vm }),
       !vm.manager && off && button("move", { vm: vm.vm }),
       vm.hold && vm.hold.reason === "needs-operator" && button("retry", { vm: vm.vm }), button("policy", { vm: vm.vm }), button("protection", { vm: vm.vm })),
     vm.summary && vm.summary.severity !== "ok" && el("div", { class: "incident " + severityOf(vm.summary).tone, "data-key": "summary" }, sentences(vm.summary)),
     remarks(vm).map((text) => el("p", { class: "note " + (troubled(vm) ? "warn" : ""), "data-key": text }, text)),
-    (vm.problems || []).map((text) => el("p", { class: "note warn", "data-key": text }, "Policy problem: " + text)),
+    (vm.problems || []).map((text) => el("p", { class: "note warn", "data-key": text }, "Policy problem: " + problemText(text))),
     facts(["UUID", vm.vm], ["Memory", memory(vm.memory_mib)], ["vCPUs", vm.vcpus],
       ["Guest", vm.guest && [guestState(vm.guest), vm.guest.state !== "not-working" && vm.guest.detail && dim(": " + vm.guest.detail)]],
       ["Incident", vm.incident && link("incidents/" + vm.incident, "Show the incident")],

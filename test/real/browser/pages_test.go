@@ -22,6 +22,7 @@ func (s *suite) pages(t *testing.T) {
 		{"#/hosts/" + host, host, "Store nfs1"},
 		{"#/vms", "VMs", "web-6"},
 		{fmt.Sprintf("#/vms/%s", vm), vmName(0), "Restart priority"},
+		{"#/rules", "Rules", "No VM has a rule yet"},
 		{"#/incidents", "Incidents", "No incidents so far."},
 		{"#/downtime", "Downtime", "No VM outage is recorded."},
 		{"#/readiness", "Readiness", "checks passed"},

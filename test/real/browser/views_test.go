@@ -36,6 +36,9 @@ func TestViews(t *testing.T) {
 		{"long incident", (*suite).longIncident},
 		{"machine room", (*suite).machineRoom},
 		{"unchecked token", (*suite).uncheckedToken},
+		{"protected filter", (*suite).protectedFilter},
+		{"many rules", (*suite).manyRules},
+		{"hardware", (*suite).hardware},
 		{"steps", (*suite).incidentSteps},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(s, t) })
@@ -232,13 +235,13 @@ func (s *suite) machineRoom(t *testing.T) {
 	mux.HandleFunc("POST /demo/hosts/kvm-002/mains/{state}", func(_ http.ResponseWriter, r *http.Request) { cut.Store(r.PathValue("state") == "off") })
 	mux.HandleFunc("GET /demo/hosts", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = fmt.Fprintf(w, `{"hosts": [{"host": "kvm-001"}, {"host": "kvm-002", "mains": %[1]t, "power": %[1]t, "bmc": %[1]t, "agent": %[1]t, "network": true, "storage": true}], "vms": [], "events": []}`, !cut.Load())
+		_, _ = fmt.Fprintf(w, `{"hosts": [{"host": "kvm-001"}, {"host": "kvm-002", "mains": %[1]t, "power": %[1]t, "bmc": %[1]t, "agent": %[1]t, "network": true, "storage": true, "fan": true}], "vms": [], "events": []}`, !cut.Load())
 	})
 	demo := httptest.NewServer(mux)
 	t.Cleanup(demo.Close)
 	p.do(chromedp.Navigate(demo.URL + "/?demo"))
 	p.size(1366, 768-130) // A laptop's screen, less the browser's own bars.
-	p.until("the switches and the first hosts are above the fold", has(6, "[data-fault]")+" && "+has(5, "#map .host")+
+	p.until("the switches and the first hosts are above the fold", has(7, "[data-fault]")+" && "+has(5, "#map .host")+
 		` && [...document.querySelectorAll("[data-fault], #map .zone:first-child .host")].every((e) => e.getBoundingClientRect().bottom <= innerHeight)`)
 	p.write("#machine", "kvm-002")
 	p.press(`[aria-label="Cut mains (BMC too): kvm-002"]`)

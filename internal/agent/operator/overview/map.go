@@ -124,7 +124,7 @@ func buildMap(f mapFacts) client.Map {
 		m.Hosts[i] = client.MapHost{
 			Host: h.Host, Zone: h.Zone, Role: h.Role, Vote: h.Vote, State: state, Verdict: h.Verdict, Incident: h.Incident, Hold: h.Hold.Reason,
 			Maintenance: h.Maintenance != nil, NoNewVMs: h.Fenced != nil || h.StorageCut != nil || h.Removing,
-			Moved: f.moved[h.Host], Load: h.Load,
+			Hardware: faultyHardware(h.Hardware), Moved: f.moved[h.Host], Load: h.Load,
 			Paths: slices.Concat([]client.MapPath{networkPath(h)}, f.access[h.Host], []client.MapPath{bmcPath(h), watchdogPath(h, state)}, leasePaths(h)),
 		}
 	}
@@ -133,6 +133,14 @@ func buildMap(f mapFacts) client.Map {
 	})
 	placeVMs(m.Hosts, f)
 	return m
+}
+
+// faultyHardware returns the state of hardware that is degraded or failing, or else "".
+func faultyHardware(h *client.Hardware) client.HardwareState {
+	if h != nil && (h.State == client.HardwareDegraded || h.State == client.HardwareFailing) {
+		return h.State
+	}
+	return ""
 }
 
 func hostState(h *client.Host, off bool) client.HostState {

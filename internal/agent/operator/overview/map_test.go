@@ -179,3 +179,14 @@ func TestLeasePathShowsTheStateOfTheLease(t *testing.T) {
 		}
 	}
 }
+
+func TestMapMarksOnlyFaultyHardware(t *testing.T) {
+	for state, want := range map[client.HardwareState]client.HardwareState{
+		client.HardwareOK: "", client.HardwareUnknown: "", client.HardwareDegraded: client.HardwareDegraded, client.HardwareFailing: client.HardwareFailing,
+	} {
+		m := buildMap(mapFacts{hosts: []client.Host{{Host: "a", Hardware: &client.Hardware{State: state}}, {Host: "b"}}})
+		if m.Hosts[0].Hardware != want || m.Hosts[1].Hardware != "" {
+			t.Errorf("%s: the map has %q and %q, want %q and nothing", state, m.Hosts[0].Hardware, m.Hosts[1].Hardware, want)
+		}
+	}
+}
