@@ -78,7 +78,11 @@ func namesIn(c *cobra.Command, args []string) []namedObject {
 	if c.CommandPath() == "haven token revoke" {
 		nouns["NAME"] = "token"
 	}
-	for i, p := range placeholders(c) {
+	usage := placeholders(c)
+	if slices.Equal(usage, []string{"VM…", "[HOST]"}) && len(args) > 1 { // The command has checked the last argument.
+		usage, args = usage[:1], args[:len(args)-1]
+	}
+	for i, p := range usage {
 		noun := nouns[regexp.MustCompile(`^[\[{]|(\.\.\.|…| \| --.*)?[]}]?$`).ReplaceAllString(p, "")]
 		for j := i; noun != "" && j < len(args) && (j == i || strings.HasSuffix(p, "…") || strings.Contains(p, "...")); j++ {
 			all = append(all, namedObject{noun, args[j]})

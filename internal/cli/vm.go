@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 
@@ -14,7 +13,7 @@ import (
 
 func (a *app) vm() *cobra.Command {
 	return group("vm", "Start, stop and move VMs, and set their protection and policy",
-		"  haven vm show web-1\n  haven vm set web-1 priority=high\n  haven vm unprotect scratch", a.vmList(), a.vmShow(), a.vmURI(), a.vmSet(), a.vmUnset(), a.vmRetry(), a.vmStart(), a.vmShutdown(), a.vmFirmware(), a.vmProtect(), a.vmUnprotect(), a.vmMigrate())
+		"  haven vm show web-1\n  haven vm set web-1 priority=high\n  haven vm unprotect scratch", a.vmList(), a.vmShow(), a.vmURI(), a.vmSet(), a.vmUnset(), a.vmRetry(), a.vmStart(), a.vmReboot(), a.vmShutdown(), a.vmFirmware(), a.vmProtect(), a.vmUnprotect(), a.vmMigrate())
 }
 
 func (a *app) vmShow() *cobra.Command {
@@ -155,13 +154,17 @@ func completeVMs(to *target) cobra.CompletionFunc {
 	return completeFromAPI(to, pathVMNames, func(v client.VMName) (string, string) { return v.Name, string(v.Owner) })
 }
 
-// changePolicy sends a change of a VM's policy or protection, and prints the effective policy.
+// changePolicy sends a change of a VM's policy or protection, and prints what has changed.
 func (a *app) changePolicy(cmd *cobra.Command, f *actFlags, vm string, act client.VMAct) error {
 	s, err := f.dial(cmd.Context())
 	if err != nil {
 		return err
 	}
 	defer s.close()
+	var before client.VMDetail
+	if doc, err := s.get(client.PathVM(vm)); err == nil { // Otherwise the request itself reports what is wrong.
+		before, _ = decode[client.VMDetail](doc)
+	}
 	act.Act = f.withOperator(act.Act)
 	doc, err := s.post(client.PathVMPolicy(vm), act)
 	if err != nil {
@@ -175,7 +178,7 @@ func (a *app) changePolicy(cmd *cobra.Command, f *actFlags, vm string, act clien
 	if err != nil {
 		return err
 	}
-	a.showPolicy(v)
+	a.showChangedVM(before, v, act.Protect != "")
 	if act.Protect == "no" && !v.Protected {
 		a.printWrapped("", "If Haven had switched its autostart off, its host restores that in about 10 s. Do not reboot the host before then.")
 	}
@@ -189,17 +192,11 @@ func (a *app) showPolicy(v client.VMDetail) {
 	}
 	a.printf("\n")
 	t := newTable("FIELD", "VALUE", "FROM")
-	configured := policyFields(v.Configured)
-	for i, f := range policyFields(v.Policy.Policy) {
-		t.row([]string{f[0], orDash(cmp.Or(f[1], configured[i][1])), string(v.Policy.From[f[0]])})
+	for _, row := range policyRows(v) {
+		t.row([]string{row.field, row.value, row.source})
 	}
 	a.printTable(t)
-	for _, p := range v.Problems {
-		a.printHanging("! ", p)
-	}
-	if !v.Protected && v.Name != "" {
-		a.printWrapped("", "The policy in its libvirt definition is read once the VM is protected.")
-	}
+	a.showPolicyProblems(v)
 	if v.Stale {
 		a.warnf(staleWarning)
 	}

@@ -14,7 +14,7 @@ import (
 // safety check. Every other route is announced, so that a new one is not silent by mistake.
 func routinePaths() []string {
 	return []string{
-		"/v1/vms/{vm}/start", "/v1/vms/{vm}/migrate", "/v1/vms/{vm}/retry", "/v1/vms/{vm}/policy", client.PathRules,
+		"/v1/vms/{vm}/start", "/v1/vms/{vm}/reboot", "/v1/vms/{vm}/migrate", "/v1/vms/{vm}/retry", "/v1/vms/{vm}/policy", client.PathRules,
 		"/v1/vms/{vm}/firmware/restore", "/v1/vms/{vm}/firmware/discard",
 		"/v1/hosts/{host}/maintenance", "/v1/hosts/{host}/maintenance/end",
 		client.PathRebalance, client.PathRebalanceCancel, client.PathTransfer, client.PathClusterStart,

@@ -207,7 +207,7 @@ func (ap *API) actionRoutes() []api.Route {
 			"Puts a host into maintenance. The answer has a note if Ceph may still need the host.", ap.commands.beginMaintenance),
 		ap.actionRouteWithResult("/v1/hosts/{host}/maintenance/end", api.AccessOperator,
 			"Ends a host's maintenance. The answer has a note if guests have not finished shutting down.", ap.commands.endMaintenance),
-		ap.actionRoute("/v1/vms/{vm}/migrate", api.AccessOperator, "Requests the migration of a VM, or cancels it. A stopped VM moves at once, and stays off.", ap.commands.requestMigration),
+		ap.actionRoute("/v1/vms/{vm}/migrate", api.AccessOperator, "Requests the migration of a VM, or cancels one that runs or waits. A stopped VM moves at once, and stays off.", ap.commands.requestMigration),
 		ap.actionRoute("/v1/hosts/{host}/confirm-dead", api.AccessOperator,
 			"Confirms that a host is off, so that its VMs can restart elsewhere.", ap.commands.confirmDead),
 		ap.actionRoute("/v1/hosts/{host}/release", api.AccessAdmin, "Stops waiting for a host to report after the ledger was restored.", ap.commands.releaseHost),
@@ -361,7 +361,7 @@ func (ap *API) fenceRoutes() []api.Route {
 	}
 }
 
-// vmRoutes returns the routes for a single VM: its details, policy, start, shutdown and
+// vmRoutes returns the routes for a single VM: its details, policy, start, reboot, shutdown and
 // firmware state.
 func (ap *API) vmRoutes() []api.Route {
 	return []api.Route{
@@ -377,7 +377,8 @@ func (ap *API) vmRoutes() []api.Route {
 		},
 		ap.actionRoute("/v1/vms/{vm}/retry", api.AccessOperator, "Retries the start of a waiting VM now.", ap.commands.retryVM),
 		ap.actionRouteWithResult("/v1/vms/{vm}/start", api.AccessOperator,
-			"Starts a stopped VM, or withdraws the request to shut a running one down. The answer has a note if the VM runs already.", ap.commands.startVM),
+			"Starts a stopped VM, on the host start_on if that is set, or withdraws the request to shut a running one down. The answer has a note if the VM runs already.", ap.commands.startVM),
+		ap.actionRoute("/v1/vms/{vm}/reboot", api.AccessOperator, "Asks a VM's guest to reboot. A guest that ignores the request keeps running.", ap.commands.rebootVM),
 		ap.actionRoute("/v1/vms/{vm}/shutdown", api.AccessOperator, "Asks a VM's guest to shut down or, with force, powers the VM off.", ap.commands.shutDownVM),
 		ap.actionRoute("/v1/vms/{vm}/firmware/restore", api.AccessOperator, "Gives a stopped VM an earlier UEFI and TPM state.", ap.commands.restoreFirmware),
 		ap.actionRoute("/v1/vms/{vm}/firmware/discard", api.AccessAdmin, "Deletes an earlier UEFI and TPM state of a VM.", ap.commands.discardFirmware),

@@ -74,7 +74,8 @@ func vmAction(route, vm string, d details) action {
 	return map[string]action{
 		"migrate":    {"request", "requested", "the migration of " + vm + formatIfSet(" to %s", d.To)},
 		"retry":      {"retry", "retried", "the start of " + vm},
-		"start":      {"start", "started", vm},
+		"start":      {"start", "started", vm + formatIfSet(" on %s", d.To)},
+		"reboot":     {"request", "requested", "the reboot of " + vm},
 		"definition": {"read", "read", "the definition of " + vm},
 		"shutdown":   {"request", "requested", "the shutdown of " + vm},
 	}[route]

@@ -108,6 +108,7 @@ var asked = map[string]string{
 	"POST /v1/notify/test":                `{}`,
 	"POST /v1/vms/{vm}/firmware/restore":  ``,
 	"POST /v1/vms/{vm}/firmware/discard":  ``,
+	"POST /v1/vms/{vm}/reboot":            ``,
 	"POST /v1/vms/{vm}/retry":             ``,
 	"POST /v1/vms/{vm}/shutdown":          ``,
 	"POST /v1/vms/{vm}/start":             ``,

@@ -27,7 +27,7 @@ func (vw *Views) protectedVMView(s *ledger.State, vm *ledger.VM, assessed master
 		VM: vm.ID, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
 		Priority: s.ConfiguredPolicy(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
 		Epoch: vm.Epoch, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Hold: vm.Hold, Incident: vm.Incident,
-		Migration: vw.migrationView(vm), ToMove: vm.MoveRequest != nil, StopRequested: vm.StopRequested(),
+		Migration: vw.migrationView(vm), ToMove: vm.MoveRequest != nil, PendingMove: pendingMove(vm), StopRequested: vm.StopRequested(),
 	}
 	assessed.Describe(&v)
 	vw.addNetworkProblem(&v, s, vm, cfg)
@@ -248,7 +248,7 @@ func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
 	v := client.VM{
 		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
 		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(vm), ToMove: vm.MoveRequest != nil,
-		Verification: verificationView(vm),
+		PendingMove: pendingMove(vm), Verification: verificationView(vm),
 	}
 	if h := s.Hosts[vm.Owner]; h != nil && h.ConfirmedOff() && !vm.InAnyMigration() {
 		v.State, v.Reason = haven.VMShutOff, client.ReasonHostOff
@@ -297,12 +297,40 @@ func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 		From: m.From, To: m.To, Cause: string(m.Request.Cause), By: m.Request.By, BegunAt: m.BegunAt, EndedAt: m.EndedAt,
 		Result: string(m.Result), Detail: m.Detail, DetailText: m.Detail, Tries: m.Tries,
 	}
+	if m.Result == ledger.MoveWaits && m.Request.Cause == ledger.MoveOperator && !waitsAsRequested(vm) {
+		v.Result = string(ledger.MoveCancelled)
+		v.Detail = "the request ended while it waited"
+		v.DetailText = v.Detail
+		return v
+	}
 	v.NeedsFix = m.WaitReason == recovery.WaitsForFix
 	if m.Result == "" {
 		r := vw.d.Actions.MigrationProgress(vm.ID, m.N)
 		v.Percent, v.WaitsFor, v.Pass, v.Throttle = r.Percent, r.WaitsFor, r.Pass, r.Throttle
 	}
 	return v
+}
+
+// pendingMove returns an operator's request to migrate a VM, unless a migration is under way.
+func pendingMove(vm *ledger.VM) *client.PendingMove {
+	q := vm.MoveRequest
+	if q == nil || vm.OpenMigration() != nil {
+		return nil
+	}
+	v := &client.PendingMove{To: q.To, By: q.By, Reason: q.Reason, At: q.At}
+	if waitsAsRequested(vm) {
+		v.Why = vm.Migration.Detail
+	}
+	return v
+}
+
+// waitsAsRequested reports whether a VM's latest migration is the operator's present request, and cannot begin.
+func waitsAsRequested(vm *ledger.VM) bool {
+	m, q := vm.Migration, vm.MoveRequest
+	if m == nil || q == nil {
+		return false
+	}
+	return m.Result == ledger.MoveWaits && m.Request.Same(ledger.MigrationRequest{Cause: ledger.MoveOperator, Since: q.At})
 }
 
 // remediations returns a VM's remediation attempts, newest first.
