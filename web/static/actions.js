@@ -189,7 +189,7 @@ const ACTIONS = {
         says: [it.protected ? `Unless you choose a host, it starts on ${it.owner} if it can, and otherwise on another host that fits.`
           : `It starts on ${it.owner}. If that host is off or has lost its definition, it starts on a host that fits.`],
         fields: it.protected ? [startField(), WHY] : [WHY],
-        send: (v) => act(onVM(vm, "start"), { host: v.host || undefined, reason: v.reason }), done: `${it.name} is starting.`,
+        send: (v) => act(onVM(vm, "start"), { start_on: v.host || undefined, reason: v.reason }), done: `${it.name} is starting.`,
       });
     },
   },
