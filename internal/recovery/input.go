@@ -149,6 +149,8 @@ type HostView struct {
 	UnmetNeeds map[haven.Need]haven.NeedCheck
 	// StorageFaults holds the disks whose storage is not known to work there. It is never modified.
 	StorageFaults StorageFaults
+	// StorageUntested is set until this master has a result of the host's storage test.
+	StorageUntested bool
 	// SpaceShortages holds the disks whose file system is nearly full there. It is never modified.
 	SpaceShortages SpaceShortages
 

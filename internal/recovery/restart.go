@@ -78,6 +78,7 @@ func (rs *restarter) step(s *ledger.State) {
 		switch answers, ok := rs.ready(s, vm, turn); {
 		case !ok:
 		case rs.groupIsMigrating(s, vm), rs.disks.holds(s, vm), rs.placement.awaitsNetworks(s, vm): // The VM must wait.
+		case rs.groupAwaitsStorageTests(s, vm):
 		case rs.keepsPlace(vm):
 			locked = append(locked, queued{vm, turn, answers})
 		default:
@@ -203,8 +204,8 @@ func (rs *restarter) planVMForStart(s *ledger.State, vm *ledger.VM) vmrestart.Pl
 	}
 	rs.placement.allowLackingHostsAsLastChoice(vm, &want)
 	rs.placement.avoidFaultyStorage(vm, &want)
-	rs.placement.avoidLostNetworks(s, vm, &want)
 	rs.avoidStrandingGroup(s, vm, &want)
+	rs.placement.avoidLostNetworks(s, vm, &want)
 	rs.keepWithSavedMemory(s, vm, &want)
 	rs.keepToRequestedHost(s, vm, &want)
 	return want

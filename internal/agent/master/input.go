@@ -56,6 +56,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		v.UnmetNeeds = m.survey.Unmet(h.Host)
 		v.Managed = rn.d.Config.Current().PlatformName(h.Host) != ""
 		v.StorageFaults = m.survey.StorageFaults(h.Host)
+		v.StorageUntested = v.StorageFaults == nil
 		v.SpaceShortages = m.survey.SpaceShortages(h.Host)
 		v.ShutdownOverdue = slices.Contains(j.OverdueShutdowns, h.Host)
 		v.InTwoHostCluster = j.Pair

@@ -149,11 +149,11 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 		sv.nextDue = time.Time{}
 	}
 	a.storage = next
+	sv.faults.Store(q.Host, next.faults)
 	if maps.Equal(last.faults, next.faults) && maps.Equal(last.folders, next.folders) {
 		return false
 	}
 	sv.assessed = assessed{}
-	sv.faults.Store(q.Host, next.faults)
 	return true
 }
 
@@ -180,8 +180,8 @@ func (a *answers) recheckDisks() {
 	}
 }
 
-// StorageFaults returns the disks whose storage is not known to work on a host. The caller must
-// not modify the map.
+// StorageFaults returns the disks whose storage is not known to work on a host, or nil before its first test.
+// The caller must not modify the map.
 func (sv *Survey) StorageFaults(host haven.HostID) recovery.StorageFaults {
 	stored, _ := sv.faults.Load(host)
 	faults, _ := stored.(recovery.StorageFaults)

@@ -137,6 +137,7 @@ func TestPredictionSeeds(t *testing.T) {
 		271600097, // The status says no for a VM whose cancelled migration left a process on an isolated host.
 		280100009, // Without a store, only the failing master had the report of its unprotected VM.
 		280101017, // A host loses power during its shutdown, and its last report is a second newer than its last heartbeat.
+		280101416, // A new master starts a strict keep-together group on a host whose storage hangs for one member.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
