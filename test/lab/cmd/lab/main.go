@@ -1,7 +1,7 @@
 // Command lab builds a lab of real parts for people to play with, and breaks it
 // on request:
 //
-//	lab [-dir DIR] up [-hosts 3] [-bmc sim|go] [-nolocks] [-locklease 90s] [-rootsquash] [-twostores] [-watchdogs] [-feeds 0]
+//	lab [-dir DIR] up [-hosts 3] [-bmc sim|go|redfish] [-nolocks] [-locklease 90s] [-rootsquash] [-twostores] [-watchdogs] [-feeds 0]
 //	lab down | status
 //	lab power HOST on|off|mains|restore|shutdown
 //	lab boot HOST [-post 2m] [-bmc 30s] [-restore always-on|always-off|previous]
