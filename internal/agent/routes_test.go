@@ -173,6 +173,7 @@ var allowedRoles = map[string]string{
 	"POST /v1/raft/servers/{host}/remove":    "admin local",
 	"GET /v1/raft/snapshot":                  "admin local",
 	"POST /v1/raft/restore":                  "admin local",
+	"POST /v1/hosts/{host}/acknowledge":      "operator admin local",
 	"POST /v1/hosts/{host}/trust-bmc":        "admin local",
 	"GET /v1/openapi.json":                   "host viewer operator admin local",
 	"GET /v1/events":                         "host viewer operator admin local",

@@ -253,7 +253,3 @@ func (c AcknowledgeFaults) events(s *State) []Event {
 	}
 	return operatorEvent(c.At, c.Host, "", c.Reason, "%s acknowledged the hardware faults of %s", c.By, c.Host)
 }
-
-// HardwareLevel is the level from which the ledger has the faults of the hosts' parts, and every agent knows the
-// setting response.hardware.action.
-const HardwareLevel = 8

@@ -187,6 +187,10 @@ const (
 	// GuestStatusLevel is the level from which the ledger has each guest's usual traffic, and whether it works after a move.
 	GuestStatusLevel = 8
 
+	// HardwareLevel is the level from which the ledger has the faults of the hosts' parts, and every agent knows the
+	// setting response.hardware.action.
+	HardwareLevel = 8
+
 	// LastHeartbeatLevel is the level from which a VM can be FreedByHostShutdown.
 	LastHeartbeatLevel = 8
 

@@ -92,6 +92,7 @@ var asked = map[string]string{
 	"POST /v1/hosts/{host}/maintenance":     ``,
 	"POST /v1/hosts/{host}/maintenance/end": ``,
 	"POST /v1/hosts/{host}/release":         ``,
+	"POST /v1/hosts/{host}/acknowledge":     ``,
 	"POST /v1/hosts/{host}/trust-bmc":       ``,
 	"POST /v1/tokens":                       `{"by":"alice","name":"wall","role":"viewer"}`,
 	"POST /v1/tokens/{name}/revoke":         ``,

@@ -67,12 +67,12 @@ func (k *partCheck) slowMigrations(takes time.Duration) {
 func TestFailingHostIsEmptiedBeforeItGoesDown(t *testing.T) {
 	for name, master := range map[string]bool{"a follower": false, "the master": true} {
 		t.Run(name, func(t *testing.T) {
-			withSensors(t, 3, 9, func(k *partCheck, box *mailbox) {
+			withSensors(t, 3, 12, func(k *partCheck, box *mailbox) {
 				if master {
 					k.h, k.at = k.at, k.h
 				}
 				n := k.h.N()
-				k.expect(fmt.Sprintf("haven vm set vm%d priority=highest", n+6), 0)
+				k.expect(fmt.Sprintf("haven vm set vm%d priority=highest", n+9), 0)
 				k.expect(fmt.Sprintf("haven vm unprotect vm%d --reason test", n+3), 0)
 				k.expect("haven hosts {host}", 0, "Hardware: ok", "Fan 4 ok bmc", "bond0 ok kernel")
 				began := k.Now()
@@ -81,7 +81,9 @@ func TestFailingHostIsEmptiedBeforeItGoesDown(t *testing.T) {
 					k.untilEmpty(150*time.Second, k.h)
 					k.Sleep(began + 3*time.Minute - k.Now())
 				})
-				if moves := k.moves(); len(moves) != 3 || moves[0].vm != sim.VMID(n+6) || moves[0].at-began > firstMigrationWithin {
+				moves := k.moves()
+				highest := slices.IndexFunc(moves, func(m hardwareMove) bool { return m.vm == sim.VMID(n+9) })
+				if len(moves) != 4 || highest > 1 || moves[0].at-began > firstMigrationWithin { // Two VMs migrate at once.
 					k.Broken("the fault began at %s, and the migrations are %+v", began, moves)
 				}
 				k.expect("haven status --nagios", 1, "hardware of {host} is failing")
@@ -115,7 +117,8 @@ func TestDegradedHostIsTheLastChoice(t *testing.T) {
 		k.expect(fmt.Sprintf("haven maintenance on %s --migrate --wait", victim.ID), 0)
 		k.wantOn(victim.N(), sound)
 		k.expect(fmt.Sprintf("haven maintenance off %s", victim.ID), 0)
-		k.Sleep(30 * time.Second)
+		k.expect(fmt.Sprintf("haven vm migrate vm%d %s --wait", victim.N(), victim.ID), 0)
+		k.Sleep(10 * time.Second)
 		k.expect(fmt.Sprintf("haven plan --fail %s", victim.ID), 0, string(sound.ID), "!{host}")
 		victim.PowerOff(false)
 		k.Recovered(time.Minute, victim.N())
@@ -126,6 +129,7 @@ func TestDegradedHostIsTheLastChoice(t *testing.T) {
 // The test follows the advice for a degraded host, and then repairs it.
 func TestRepairedHostTakesVMsAgain(t *testing.T) {
 	withSensors(t, 3, 3, func(k *partCheck, box *mailbox) {
+		k.expect("haven config set migration.failback=true", 0)
 		k.h.SetPart(firstPSU, haven.PartAbsent)
 		k.Calm(2 * time.Minute)
 		const advised = "haven maintenance on {host} --migrate --when-possible"
