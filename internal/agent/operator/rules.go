@@ -44,15 +44,15 @@ func (cm *Commands) applyRules(ctx context.Context, c *api.Call) (any, error) {
 	if !cm.d.Consensus.IsMaster() {
 		return cm.audit.forward(ctx, c, q)
 	}
+	// Only a change is audited: a tool may try the same file every few minutes.
 	entry := auditOf(ctx)
-	entry.readOnly = q.DryRun
+	entry.readOnly = true
 	plan, err := cm.planRules(q)
 	if err != nil {
 		return nil, err
 	}
 	answer := client.RulesApplied{Changes: plan.Changes, Warnings: plan.Warnings}
 	if len(plan.Overrides) == 0 {
-		entry.readOnly = true // A tool may apply the same file every few minutes.
 		return answer, nil
 	}
 	if level := cm.d.Ledger.Level(); level < ledger.RulesLevel {
@@ -65,7 +65,7 @@ func (cm *Commands) applyRules(ctx context.Context, c *api.Call) (any, error) {
 	if q.DryRun {
 		return answer, nil
 	}
-	entry.details = rulesDetails(plan)
+	entry.readOnly, entry.details = false, rulesDetails(plan)
 	if err := cm.audit.commitAudited(ctx, ledger.ReplaceOverrides{Base: plan.Base, GZ: packed, By: q.By, At: time.Now()}); err != nil {
 		return nil, err
 	}
