@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/chromedp/chromedp"
+
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 )
@@ -54,7 +56,9 @@ func (s *suite) manyRules(t *testing.T) {
 	for _, view := range [][2]string{{"#/vms", "VMs"}, {"#/rules", "Rules"}} {
 		p.view(view[0], view[1])
 		p.until("one page is drawn", has(100, "#view tbody tr"))
-		t.Logf("%s: a redraw takes %.0f ms", view[1], eval[float64](p, `(() => { const t = performance.now(); dispatchEvent(new Event("redraw")); return performance.now() - t; })()`))
+		before := p.cpuMillis()
+		eval[chromedp.Void](p, `for (let i = 0; i < 10; i++) dispatchEvent(new Event("redraw"))`)
+		t.Logf("%s: a redraw takes %.0f ms of CPU time", view[1], (p.cpuMillis()-before)/10)
 	}
 	p.until("the group is cut short", says("#view tbody tr", "vm-0011 and 988 more"))
 	p.look("many rules")
