@@ -11,6 +11,8 @@ import { when } from "./words.js";
 
 export const INVITATIONS = "/v1/invitations";
 
+const LEADING_KEY = /^[a-z_]+(\.\S+)?: /;
+
 export function askToAddHost() {
   const spare = spareMachine();
   ask({
@@ -114,7 +116,7 @@ async function runInDemo(i) {
 
 /** @type {(i: NewInvitation) => unknown[]} */
 const joinNotes = (i) => [
-  (i.warnings || []).map((text) => el("p", { class: "note warn" }, text)),
+  (i.warnings || []).map((text) => el("p", { class: "note warn" }, text.replace(LEADING_KEY, ""))),
   (i.tested || []).map((device) => el("p", null, word(`Fence device ${device} passed its test.`, "good"))),
   i.replaced && el("p", null, `The earlier command for ${i.host} no longer works.`),
   !i.signer && el("p", { class: "note warn" }, "This cluster has no signer, so the host needs a certificate from your CA; see ", el("code", null, "haven join --help"), "."),

@@ -107,9 +107,10 @@ export async function follow(wanted, pace, changed) {
     const only = touched;
     const began = Date.now();
     touched = new Set();
-    await Promise.all(wanted().filter((path) => !only || [...only].some((part) => path.startsWith(part))).map(read));
-    // What was read may lead to more, such as the time line of a new incident.
-    await Promise.all(wanted().filter((path) => !answers.has(path)).map(read));
+    const paths = wanted();
+    await Promise.all(paths.filter((path) => !only || [...only].some((part) => path.startsWith(part))).map(read));
+    // What was read may lead to more, such as the time line of a new incident. An earlier answer to that may be old.
+    await Promise.all(wanted().filter((path) => !answers.has(path) || !paths.includes(path)).map(read));
     if (!only) whole = began;
     changed();
     refusals = wanted().some((path) => failure(path)?.busy) ? refusals + 1 : 0;

@@ -60,7 +60,8 @@ function remedy(cause, fields) {
     if (!field) return [];
     if (field.remedy) return [field.remedy];
     if (cause.value) return [`add ${cause.value} to ${quoted(field)}`];
-    return [`${field.tick ? "select" : "change"} ${quoted(field)}`];
+    if (field.tick) return [`select ${quoted(field)}`];
+    return [`${cause.key ? "use" : "change"} ${quoted(field)}`];
   });
   return ways.length > 0 ? `${cause.advice ? "Or" : "To go on,"} ${[...new Set(ways)].join(", or ")}.` : "";
 }

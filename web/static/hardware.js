@@ -77,7 +77,7 @@ export function hardwareSection(host, hardware) {
     faults.map((fault) => el("p", { class: "note " + (TONES[fault.effect] || ""), "data-key": partKey(fault) }, faultText(fault))),
     staying.length > 0 && table("VMs that cannot leave " + host, ["VM that cannot leave", "Why"],
       staying.map((vm) => ({ key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), vm.why] })), { noun: "VM" }),
-    parts.length > 0 && el("details", { class: "more", "data-key": "parts", open: faults.length > 0 }, el("summary", null, plural(parts.length, "part")),
+    parts.length > 0 && el("details", { class: "more", "data-key": faults.length > 0 ? "faulty parts" : "parts", open: faults.length > 0 }, el("summary", null, plural(parts.length, "part")),
       table("Parts of " + host, ["Part", "Kind", "State", "Reading", "Source"], [...parts].sort((a, b) => hardwareRank(a.state) - hardwareRank(b.state)).map(partRow), { noun: "part" })));
 }
 

@@ -2,16 +2,17 @@
 
 import { button } from "./actions.js";
 import { value } from "./api.js";
+import { isOutdated } from "./contact.js";
 import { dim, el, facts, link, section, word } from "./dom.js";
 import { downtimePath, outagesSection } from "./downtime.js";
 import { failoverText } from "./failover.js";
-import { duration, label, loading, migrationProgress, stateWord } from "./format.js";
+import { duration, hostNames, label, loading, migrationProgress, stateWord } from "./format.js";
 import { policyInForce, policyWords, problemText, unsaid, vmPath } from "./policy.js";
 import { priorityRank, sourceText } from "./policy-labels.js";
 import { vmReadiness } from "./readiness.js";
 import { sentences, severityOf } from "./summary.js";
 import { list, table } from "./table.js";
-import { faultOf, memory, plural, when } from "./words.js";
+import { faultOf, memory, when } from "./words.js";
 
 // state is one word on how a VM stands: a protected one that has no host has no state.
 const state = (vm) => (vm.starting ? "ordered" : vm.protected && vm.phase !== "owned" ? vm.phase : vm.state);
@@ -74,25 +75,18 @@ export const vms = {
   render: (id) => (id ? one(id) : all()),
 };
 
-/** @type {(vm: object) => string[]} A VM's own page has its readiness among its facts. */
-const listRemarks = (vm) => [...remarks(vm), ...(vm.readiness?.hang === "no" && vm.failover !== "blocked" ? ["Failover is " + vm.readiness.text] : [])];
-
-/**
- * @param {object[]} all the answer of /v1/vms
- * @returns {Map<string, number>} the remarks that most VMs have, as about the quorum, with their counts
- */
-function sharedRemarks(all) {
-  const counts = new Map();
-  for (const vm of all) for (const text of new Set(listRemarks(vm))) counts.set(text, (counts.get(text) || 0) + 1);
-  return new Map([...counts].filter(([, n]) => n > 1 && n > all.length / 2));
+/** @returns {HTMLElement | false} what keeps failover from working, once for all VMs, as when the quorum is at risk */
+function failoverWarning() {
+  const [first, ...others] = (value("/v1/status")?.readiness?.problems || []).filter((problem) => problem.level === "blocking");
+  return Boolean(first) && !isOutdated() && el("p", { class: "note warn", "data-key": "failover" },
+    el("b", null, "Failover is not ready. "), first.hosts && `${hostNames(first.hosts)}: `, first.detail, ". ",
+    link("readiness", others.length > 0 ? `Show all ${others.length + 1} problems` : "Show the fix"));
 }
 
 function all() {
   if (!value("/v1/vms")) return loading("/v1/vms");
   const covered = (vm) => (vm.protected || vm.recovered_by ? "protected" : "unprotected");
-  const shared = sharedRemarks(value("/v1/vms"));
-  const own = (vm) => listRemarks(vm).filter((text) => !shared.has(text));
-  return [[...shared].map(([text, n]) => el("p", { class: "note warn", "data-key": text }, el("b", null, `${plural(n, "VM")}: `), text)), list("VMs, their hosts and states", value("/v1/vms"), (vm) => vm.vm + vm.owner, [
+  return [failoverWarning(), list("VMs, their hosts and states", value("/v1/vms"), (vm) => vm.vm + vm.owner, [
     { head: "VM", cell: (vm) => link("vms/" + vm.vm, vm.name), sort: (vm) => vm.name },
     { head: "State", cell: (vm) => health(vm), sort: (vm) => label(state(vm)) },
     { head: "Guest", cell: (vm) => guestState(vm.guest), sort: (vm) => vm.guest?.state || "" },
@@ -100,7 +94,7 @@ function all() {
     { head: "Protected", cell: protection, sort: covered },
     { head: "Priority", cell: (vm) => vm.priority, sort: (vm) => priorityRank(vm.priority) },
     { head: "Memory", cell: (vm) => memory(vm.memory_mib), sort: (vm) => vm.memory_mib, number: true },
-    { head: "Notes", cell: (vm) => el("div", { class: "remarks" }, own(vm).map((text) => el("div", { class: troubled(vm) ? "warn" : null }, text))), sort: (vm) => own(vm).join() },
+    { head: "Notes", cell: (vm) => el("div", { class: "remarks" }, remarks(vm).map((text) => el("div", { class: troubled(vm) ? "warn" : null }, text))), sort: (vm) => remarks(vm).join() },
   ], {
     address: true, noun: "VM", example: "name, host, state …", empty: "Haven knows no VMs yet. VMs that run on the cluster's hosts appear here.",
     search: (vm) => [vm.name, vm.vm, vm.owner, state(vm), label(state(vm)), vm.priority, covered(vm), covered(vm) === "unprotected" && "not protected", vm.domain, vm.hold && "held " + vm.hold.reason, vm.hold_text, faultOf(vm)],

@@ -50,7 +50,7 @@ func (d *demo) mainsHint(hosts []hostParts, events []happened) string {
 		}
 		if d.hadLease[h.Host] {
 			return fmt.Sprintf("%s and its BMC have no power, so nothing can report that the host is off. "+
-				"A master restarts its VMs once its storage lease has run out, about 20 s after the cut.", h.Host)
+				"If most hosts still run, Haven restarts its VMs once its storage lease has run out, about 20 s after the cut.", h.Host)
 		}
 		return fmt.Sprintf("%s and its BMC have no power, and it held no storage lease at that moment, so its VMs wait. "+
 			"When Haven asks for it, confirm that the host is off, or restore mains power.", h.Host)

@@ -214,7 +214,7 @@ func (s *suite) waitingMigration(t *testing.T) {
 	p.until("the maintenance is the reason", says("#ask-error", "maintenance")+" && !"+says("#ask-error", "allowed hosts")+" && "+noFlags("#ask-error"))
 	p.click("#ask-later")
 	p.submit()
-	p.until("the page shows that it waits", says("#view", "Waiting to migrate to kvm-02, as requested by maria")+" && "+matches("#view", "by maria: .*maintenance"))
+	p.until("the page shows that it waits", says("#view", "Waiting to migrate to kvm-02, as requested by admin maria")+" && "+matches("#view", "maria: .*maintenance"))
 	p.picture("waiting migration")
 	p.view("#/vms", "VMs")
 	p.until("so does the list", says("#view tbody tr", "Waiting to migrate to kvm-02"))
@@ -333,6 +333,6 @@ func (s *suite) listDuringOutage(t *testing.T) {
 	s.failOver(t, s.slave(t))
 	p := s.open(t, s.admin.URL)
 	p.view("#/vms", "VMs")
-	p.until("the warning is above the list", has(1, "#view > .note")+" && "+says("#view > .note", "quorum")+" && !"+says("#view tbody", "quorum"))
+	p.until("the warning is above the list", has(1, "#view > .note")+" && "+says("#view > .note", "would end the quorum")+" && !"+says("#view tbody", "quorum"))
 	p.look("vms during an outage")
 }

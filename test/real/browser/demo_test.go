@@ -33,7 +33,7 @@ func (s *suite) openDemo(t *testing.T) *tab {
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if url := regexp.MustCompile(`http://\S+`).FindString(lines.Text()); url != "" {
 			p := s.open(t, url)
-			p.allow(`status of (403|50\d)|net::ERR_`)
+			p.allow(`status of (403|50\d)|status of 409.*what-if|net::ERR_`) // The selected host may have just failed.
 			p.until("failover is ready", says("#sentence", "All 3 hosts are healthy and all 6 protected VMs run")+" && "+has(3, `#map [data-path="lease"][data-state="ok"]`))
 			return p
 		}
