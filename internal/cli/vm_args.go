@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,7 +25,7 @@ func (t *target) classifyLast(ctx context.Context, args []string) (lastArg, erro
 		last.isVM = true
 		return last, nil
 	}
-	vms, err := fetch[[]client.VMName](ctx, t, pathVMNames+"&name="+url.QueryEscape(last.name))
+	vms, err := t.vmsCalled(ctx, last.name)
 	if err != nil {
 		return last, err
 	}
@@ -38,6 +39,17 @@ func (t *target) classifyLast(ctx context.Context, args []string) (lastArg, erro
 		return last, notFound("VM or host", last.name, slices.Concat(t.names(ctx, "VM"), t.names(ctx, "host")))
 	}
 	return last, nil
+}
+
+// vmsCalled returns the VMs that have a name or UUID.
+func (t *target) vmsCalled(ctx context.Context, name string) ([]client.VM, error) {
+	vms, err := fetch[[]client.VM](ctx, t, "/v1/vms?name="+url.QueryEscape(name))
+	// An older master ignores the parameter, and lists all VMs.
+	return slices.DeleteFunc(vms, func(v client.VM) bool { return !isCalled(v, name) }), err
+}
+
+func isCalled(v client.VM, name string) bool {
+	return v.Name == name || (v.Domain != "" && v.Domain == name) || strings.EqualFold(string(v.VM), name)
 }
 
 // completeVMsAndHost offers the VMs for every argument, and the hosts too after the first.

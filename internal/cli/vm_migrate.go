@@ -3,7 +3,10 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -52,14 +55,14 @@ a host and a VM, it means the host; give the VM's UUID instead.`,
 		if err != nil {
 			return err
 		}
-		if err := b.lookUp(ctx, args); err != nil {
+		if err := b.lookUpForMigration(ctx, args); err != nil {
 			return err
 		}
 		b.request(ctx, "migrate", act, func(j *vmJob) string { return migrateText(j, act) })
 		for _, j := range b.jobs {
 			movesAtOnce := isOff(j.vm) && !*cancel
 			if j.err == nil && ctx.Err() == nil && (*wait || movesAtOnce) {
-				b.recordError(j, a.waitMoved(ctx, f.target, j.name, j.vm.Migration))
+				b.recordError(j, a.waitMoved(ctx, f.target, string(j.vm.VM), j.vm.Migration))
 			}
 		}
 		return b.result(ctx)
@@ -82,6 +85,21 @@ func (b *vmBatch) splitMigrateArgs(ctx context.Context, args []string, act *clie
 	}
 	act.To = haven.HostID(last.name)
 	return args[:len(args)-1], nil
+}
+
+// lookUpForMigration is like lookUp. As in the API, a name that several VMs have means the protected one that runs.
+func (b *vmBatch) lookUpForMigration(ctx context.Context, names []string) error {
+	err := b.lookUp(ctx, names)
+	if answer, ok := errors.AsType[*client.Error](err); !ok || answer.Status != http.StatusConflict || len(names) > 1 {
+		return err
+	}
+	namesakes, _ := b.vmsCalled(ctx, names[0]) // Without them, the first error lists the UUIDs.
+	protected := slices.DeleteFunc(namesakes, func(v client.VM) bool { return !v.Protected })
+	if len(protected) != 1 || isOff(protected[0]) {
+		return err
+	}
+	b.jobs = []*vmJob{{name: names[0], vm: protected[0]}}
+	return nil
 }
 
 // migrateText says what follows from a request that was accepted.

@@ -52,9 +52,7 @@ Without a master, it shows what this host last knew of the protected VMs.`,
 			path += "?host=" + url.QueryEscape(*host)
 		case len(args) > 0:
 			path += "?" + url.Values{"name": {args[0]}, "check": {args[0]}}.Encode()
-			is = func(v client.VM) bool {
-				return v.Name == args[0] || (v.Domain != "" && v.Domain == args[0]) || strings.EqualFold(string(v.VM), args[0])
-			}
+			is = func(v client.VM) bool { return isCalled(v, args[0]) }
 		}
 		if *verbose {
 			return printList(a, cmd, to, path, "VM", is, a.showVMs, a.showVM)
