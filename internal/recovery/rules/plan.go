@@ -25,7 +25,7 @@ type Plan struct {
 	Overrides []ledger.NewOverride
 	Changes   []client.RuleChange
 	Warnings  []string
-	// Had counts the fields that are set for existing VMs, and Removes those of them that the file lacks.
+	// Had counts the fields that are set for existing and future VMs, and Removes those of them that the file lacks.
 	Had, Removes int
 	// Unprotects is set if the file turns a VM's protection off, or leaves it to the configuration.
 	Unprotects bool
@@ -199,15 +199,22 @@ func yesNo(yes bool) string {
 
 func allFields() []string { return append(haven.PolicyFields(), fieldProtect) }
 
+// isFuture reports whether v stands for a VM that a forced file has named, and that has not arrived yet.
+func (st *Site) isFuture(v *vm) bool {
+	return v.ID == ledger.PlaceholderID(v.Name) && st.label(v) == v.Name
+}
+
 func (p *planner) compare() Plan {
 	plan, fields := Plan{Base: p.now.s.OverridesDigest(), Changes: []client.RuleChange{}}, allFields()
 	for _, v := range p.next.sorted(everyVM) {
 		var from map[string]string
+		counts := false
 		if i, known := p.now.byID[v.ID]; known {
 			from = p.now.fieldsOf(&p.now.vms[i])
+			counts = v.exists || p.now.isFuture(&p.now.vms[i])
 		}
 		to := p.next.fieldsOf(v)
-		if v.exists {
+		if counts {
 			plan.Had += len(from)
 		}
 		if maps.Equal(from, to) {
@@ -223,7 +230,7 @@ func (p *planner) compare() Plan {
 			plan.Changes = append(plan.Changes, client.RuleChange{
 				VM: v.ID, Name: v.title(), Field: field, From: from[field], To: to[field], Defined: defined[field],
 			})
-			if v.exists && to[field] == "" {
+			if counts && to[field] == "" {
 				plan.Removes++
 			}
 			if v.isProtected() && field == fieldProtect && to[field] != yesNo(true) {

@@ -80,6 +80,7 @@ type checker struct {
 	*Site
 	groups     map[string][]member
 	prevailing map[string]member
+	dissenting map[string]member // of the groups that have one: the first member with another rule
 	cycles     map[haven.VMID]Problem
 	found      []Problem
 }
@@ -98,7 +99,7 @@ func (st *Site) problemsOf(vms []*vm) []Problem {
 		c.checkHosts(v, "allowed_hosts", policy.AllowedHosts)
 		c.checkHosts(v, "preferred_hosts", policy.PreferredHosts)
 		for _, g := range policy.Groups {
-			c.checkGroup(v, g.Name)
+			c.checkGroup(v, g)
 		}
 		for _, after := range policy.StartAfter {
 			c.checkAwaited(v, after.VM)
@@ -130,13 +131,24 @@ func (c *checker) checkHosts(v *vm, field string, hosts []haven.HostID) {
 	}
 }
 
-func (c *checker) checkGroup(v *vm, name string) {
-	if c.groups == nil {
-		c.groups, c.prevailing = c.groupsOf(existingGroups), map[string]member{}
-		for group, members := range c.groups {
-			c.prevailing[group] = prevailing(members)
+// readGroups looks at each group once, so that the check of a member does not depend on the size of its group.
+func (c *checker) readGroups() {
+	c.groups = c.groupsOf(existingGroups)
+	c.prevailing, c.dissenting = map[string]member{}, map[string]member{}
+	for name, members := range c.groups {
+		common := prevailing(members)
+		c.prevailing[name] = common
+		if i := slices.IndexFunc(members, func(m member) bool { return m.group != common.group }); i >= 0 {
+			c.dissenting[name] = members[i]
 		}
 	}
+}
+
+func (c *checker) checkGroup(v *vm, g haven.Group) {
+	if c.groups == nil {
+		c.readGroups()
+	}
+	name := g.Name
 	members, p := c.groups[name], Problem{vm: v, Field: "groups", named: name}
 	if len(members) == 1 {
 		p.Text = fmt.Sprintf("the group %s has one member", name)
@@ -147,14 +159,14 @@ func (c *checker) checkGroup(v *vm, name string) {
 		c.add(p)
 		return
 	}
-	own := members[slices.IndexFunc(members, func(m member) bool { return m.vm == v })]
+	own := newMember(v, g)
 	other := c.prevailing[name]
 	if own.group == other.group {
-		i := slices.IndexFunc(members, func(m member) bool { return m.group != own.group })
-		if i < 0 {
+		dissenting, hasOne := c.dissenting[name]
+		if !hasOne {
 			return
 		}
-		other, p.isRepeat = members[i], true
+		other, p.isRepeat = dissenting, true
 	}
 	p.Text = fmt.Sprintf("the group %s is %s for %s but %s for %s, so its rule is ignored between them",
 		name, config.GroupRuleText(own.group), v.title(), config.GroupRuleText(other.group), other.title())

@@ -265,6 +265,31 @@ func TestForcedRulesWaitForTheirVM(t *testing.T) {
 	}
 }
 
+func TestRulesThatWaitCountAsRemovedUntilTheirVMArrives(t *testing.T) {
+	c := newCluster(t, 0)
+	const file = "vms: {db: {priority: high, heartbeat: reset}}"
+	c.apply(file, true)
+	if plan := must.Value(c.plan("vms: {}", false))(t); plan.Had != 2 || plan.Removes != 2 {
+		t.Errorf("a file that was cut off removes %d of %d rules", plan.Removes, plan.Had)
+	}
+	c.run("db")
+	if plan := must.Value(c.plan(file, false))(t); plan.Removes != 0 {
+		t.Errorf("giving the rules to the VM removes %d of them", plan.Removes)
+	}
+}
+
+func TestOneMemberThatDiffersIsReportedOnceInALargeGroup(t *testing.T) {
+	c := newCluster(t, 0)
+	all := c.policy("groups=all/keep-apart")
+	for i := range 1000 {
+		c.run(fmt.Sprint("vm", i)).Facts.Policy = all
+	}
+	c.wantLines(c.site().Warnings(20))
+	c.set("vm500", "groups=all/keep-apart/strict")
+	c.wantLines(c.site().Warnings(20), "vm500: groups: the group all is keep-apart/strict for vm500 but keep-apart for vm0, "+
+		`so its rule is ignored between them; did you mean "all/keep-apart"?`)
+}
+
 func TestGroupWithOneMemberIsReported(t *testing.T) {
 	c := newCluster(t, 0, "dc1", "dc2")
 	c.set("dc1", "groups=dc/keep-apart/strict")

@@ -188,13 +188,17 @@ type member struct {
 	group haven.Group
 }
 
+func newMember(v *vm, g haven.Group) member {
+	g.Strength = cmp.Or(g.Strength, haven.DefaultGroupStrength)
+	return member{v, g}
+}
+
 // groupsOf returns the members of each group, sorted. declared returns the groups of a VM.
 func (st *Site) groupsOf(declared func(*vm) []haven.Group) map[string][]member {
 	all := map[string][]member{}
 	for _, v := range st.sorted(func(v *vm) bool { return len(declared(v)) > 0 }) {
 		for _, g := range declared(v) {
-			g.Strength = cmp.Or(g.Strength, haven.DefaultGroupStrength)
-			all[g.Name] = append(all[g.Name], member{v, g})
+			all[g.Name] = append(all[g.Name], newMember(v, g))
 		}
 	}
 	return all
