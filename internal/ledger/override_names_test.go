@@ -88,6 +88,21 @@ func TestStartAfterFollowsItsVM(t *testing.T) {
 	}
 }
 
+func TestRulesDoNotFollowNamesDuringAnUpgrade(t *testing.T) {
+	s := stateAfter(t, protectAs(vm2, "db"), waitFor("db"))
+	s.Level = RulesLevel - 1
+	before := s.OverridesDigest()
+	must.NoError(t, s.Apply(protectAs(vm2, "sql"), pos))
+	for _, c := range []Command{replacement(s, NewOverride{VM: waiter}), MoveOverride{From: waiter, To: successor, Name: "app", At: stamp}} {
+		if err := s.Apply(c, pos); err == nil {
+			t.Errorf("%s is accepted", c.kind())
+		}
+	}
+	if s.OverridesDigest() != before {
+		t.Errorf("the overrides are %v, and an older agent's would differ", s.Overrides)
+	}
+}
+
 func TestOverrideMovesOnlyFromADeletedVMToOneWithoutOtherRules(t *testing.T) {
 	high := SetOverride{VM: successor, Set: haven.Policy{Priority: haven.PriorityHigh}, By: "op", At: stamp}
 	for name, tt := range map[string]struct {
