@@ -176,14 +176,16 @@ func (e evaluation) classify(hw *ledger.Hardware, f *ledger.Fault) {
 		return
 	}
 	wasFailing := f.Failing
-	f.Failing = severityOf(f.Part) == failed && e.endsHost(hw, f.Part.Kind)
+	f.Failing = severityOf(f.Part) == failed && e.endsHost(hw, *f)
 	if wasFailing && !f.Failing && f.Emptied {
 		f.EmptiedBefore = true
 	}
 }
 
-// endsHost reports whether a host is likely to go down because of its failed parts of a kind.
-func (e evaluation) endsHost(hw *ledger.Hardware, kind haven.PartKind) bool {
+// endsHost reports whether a host is likely to go down because of a failed part and the others of its kind.
+// A fault outlasts its repair by minutes, so parts with spares must be lost at the same time for that to begin.
+func (e evaluation) endsHost(hw *ledger.Hardware, f ledger.Fault) bool {
+	kind := f.Part.Kind
 	switch {
 	case kind == haven.PartBond, kind == haven.PartMultipath:
 		return false
@@ -191,12 +193,19 @@ func (e evaluation) endsHost(hw *ledger.Hardware, kind haven.PartKind) bool {
 		return true
 	}
 	lost := 0
-	for _, f := range hw.Faults {
-		if f.Part.Kind == kind && severityOf(f.Part) == failed && hw.WasGood(kind, f.Hash()) {
+	for _, other := range hw.Faults {
+		hasFailed := other.Part.Kind == kind && severityOf(other.Part) == failed && hw.WasGood(kind, other.Hash())
+		if hasFailed && (f.Failing || e.staysFailed(other)) {
 			lost++
 		}
 	}
 	return 2*lost > len(hw.GoodOf(kind))
+}
+
+// staysFailed reports whether no recent reading shows that a failed part works again.
+func (e evaluation) staysFailed(f ledger.Fault) bool {
+	o := e.running.find(f)
+	return o == nil || (o.isFailed() && o.isConfirmed())
 }
 
 // decideEmptying begins or ends the emptying of the host. It begins only while a part still reads as failed. It

@@ -205,6 +205,22 @@ func TestRestraint(t *testing.T) {
 			x.pass(time.Hour)
 			x.want("")
 		},
+		"power supplies must be lost at the same time": func(x *site) {
+			x.set("a", haven.PartCritical, "power_supply/1")
+			x.pass(confirmed)
+			x.set("a", haven.PartOK, "power_supply/1")
+			x.set("a", haven.PartCritical, "power_supply/2")
+			x.pass(confirmed)
+			x.want(degraded)
+			x.set("a", haven.PartCritical, "power_supply/1")
+			x.pass(2 * readEvery)
+			x.want(degraded)
+			x.pass(readEvery)
+			x.want(emptied)
+			x.set("a", haven.PartOK, "power_supply/1")
+			x.pass(confirmed)
+			x.want(emptied)
+		},
 		"missing readings neither confirm nor end a fault": func(x *site) {
 			x.set("a", haven.PartCritical, cpu)
 			x.pass(2 * readEvery)
