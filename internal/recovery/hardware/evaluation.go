@@ -31,7 +31,11 @@ func (e evaluation) next() ledger.Hardware {
 			e.beginFault(&hw, o)
 		}
 	}
-	e.forgetRenamedSupplies(&hw)
+	if e.running != nil {
+		for _, old := range e.running.sources[haven.SourceBMC].renamed {
+			forgetGood(&hw, old.Kind, old.Parts...)
+		}
+	}
 	for i := range hw.Faults {
 		e.classify(&hw, &hw.Faults[i])
 	}
@@ -56,34 +60,22 @@ func noteGood(hw *ledger.Hardware, o *observation) {
 	}
 }
 
-// forgetGood makes a part's slot an empty one.
-func forgetGood(hw *ledger.Hardware, source haven.PartSource, p haven.Part) {
-	if i, known := slices.BinarySearch(hw.GoodOf(p.Kind), ledger.HashOfPart(source, p)); known {
-		setGood(hw, p.Kind, slices.Delete(slices.Clone(hw.GoodOf(p.Kind)), i, i+1))
+// forgetGood makes the slots of some parts of a kind empty ones.
+func forgetGood(hw *ledger.Hardware, kind haven.PartKind, parts ...ledger.PartHash) {
+	kept := slices.DeleteFunc(slices.Clone(hw.GoodOf(kind)), func(part ledger.PartHash) bool { return slices.Contains(parts, part) })
+	if len(kept) == len(hw.GoodOf(kind)) {
+		return
 	}
-	if i := slices.Index(hw.Supplies, p.Name); i >= 0 && p.Kind == haven.PartPowerSupply {
-		hw.Supplies = orNil(slices.Delete(slices.Clone(hw.Supplies), i, i+1))
-	}
+	setGood(hw, kind, kept)
+	hw.Supplies = orNil(slices.DeleteFunc(slices.Clone(hw.Supplies), func(name string) bool {
+		supply := haven.Part{Kind: haven.PartPowerSupply, Name: name}
+		return !hw.WasGood(supply.Kind, ledger.HashOfPart(haven.SourceBMC, supply))
+	}))
 }
 
 func setGood(hw *ledger.Hardware, kind haven.PartKind, parts []ledger.PartHash) {
 	others := slices.DeleteFunc(slices.Clone(hw.Good), func(good ledger.PartsOfKind) bool { return good.Kind == kind })
 	hw.Good = append(others, ledger.PartsOfKind{Kind: kind, Parts: parts})
-}
-
-// forgetRenamedSupplies drops the old names once the BMC lists only power supplies with new ones.
-func (e evaluation) forgetRenamedSupplies(hw *ledger.Hardware) {
-	old := e.host.Hardware.Supplies
-	if len(hw.Supplies) <= len(old) {
-		return
-	}
-	listed := e.in.Running[e.host.ID][haven.SourceBMC].Parts
-	if slices.ContainsFunc(old, func(name string) bool { return lists(listed, haven.PartPowerSupply, name) }) {
-		return
-	}
-	for _, name := range old {
-		forgetGood(hw, haven.SourceBMC, haven.Part{Kind: haven.PartPowerSupply, Name: name})
-	}
 }
 
 // awaitsOtherHosts reports whether a bad part must wait, because other hosts may soon show the same trouble.
@@ -156,7 +148,7 @@ func (e evaluation) followFault(hw *ledger.Hardware, i int, o *observation) {
 		f.Part = o.part
 		f.Recurred = true
 	case f.AcknowledgedBy != "" && f.Part.State == haven.PartAbsent && o.part.State == haven.PartAbsent:
-		forgetGood(hw, o.source, o.part)
+		forgetGood(hw, o.part.Kind, o.hash)
 	}
 }
 

@@ -221,6 +221,25 @@ func TestRestraint(t *testing.T) {
 			x.pass(confirmed)
 			x.want(emptied)
 		},
+		"nor are they if some of their names stay": func(x *site) {
+			others := []string{"power_supply/1 input", "power_supply/1 output", "power_supply/2 input", "power_supply/2 output"}
+			x.set("a", haven.PartOK, others...)
+			x.pass(readEvery)
+			x.set("a", unlisted, others...)
+			x.pass(time.Hour)
+			x.want("")
+			x.set("a", unlisted, "power_supply/1")
+			x.pass(confirmed)
+			x.want(degraded)
+		},
+		"the old names of fans are no spares": func(x *site) {
+			x.set("a", unlisted, "fan/1", "fan/2", "fan/3", "fan/4")
+			x.set("a", haven.PartOK, "fan/A", "fan/B", "fan/C", "fan/D")
+			x.pass(readEvery)
+			x.set("a", haven.PartCritical, "fan/A", "fan/B", "fan/C")
+			x.pass(confirmed)
+			x.want(emptied)
+		},
 		"missing readings neither confirm nor end a fault": func(x *site) {
 			x.set("a", haven.PartCritical, cpu)
 			x.pass(2 * readEvery)

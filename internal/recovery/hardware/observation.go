@@ -97,6 +97,8 @@ func (o *observation) isSuspect() bool {
 type reading struct {
 	at    time.Time
 	parts []observation
+	// renamed has the former fans and power supplies that the source no longer lists under their old names.
+	renamed []ledger.PartsOfKind
 }
 
 // runningHost has the readings of a host since this master has seen it running without a break.
@@ -132,7 +134,11 @@ func (last reading) followedBy(source haven.PartSource, latest haven.PartReading
 		o.follow(previous[o.hash])
 		next.parts = append(next.parts, o)
 	}
-	listed := slices.Concat(latest.Parts, pulledSupplies(source, latest.Parts, known))
+	listed := latest.Parts
+	if source == haven.SourceBMC {
+		listed = slices.Concat(listed, pulledSupplies(latest.Parts, known))
+		next.renamed = renamedParts(latest.Parts, known)
+	}
 	for _, p := range listed {
 		if p.State == haven.PartOK || severityOf(p) > good {
 			add(p, severityOf(p))
@@ -150,18 +156,55 @@ func lists(parts []haven.Part, kind haven.PartKind, name string) bool {
 	return slices.ContainsFunc(parts, func(p haven.Part) bool { return p.Kind == kind && p.Name == name })
 }
 
-// pulledSupplies returns the power supplies that a BMC has ceased to list. If it lists none of those that it did,
-// it has only renamed them, because the host still runs.
-func pulledSupplies(source haven.PartSource, parts []haven.Part, known ledger.Hardware) (pulled []haven.Part) {
+// unlistedParts returns the parts of a kind with spares that have worked, and that a BMC has ceased to list. The host
+// still runs, so they were not pulled out if they are all of them, or if most have vanished at once. Those have new
+// names, as after an update of the firmware or a change from IPMI to Redfish.
+func unlistedParts(kind haven.PartKind, parts []haven.Part, known ledger.Hardware) (gone []ledger.PartHash, renamed bool) {
+	listed, faulty := map[ledger.PartHash]bool{}, map[ledger.PartHash]bool{}
+	for _, p := range parts {
+		if p.Kind == kind {
+			listed[ledger.HashOfPart(haven.SourceBMC, p)] = true
+		}
+	}
+	for _, f := range known.Faults {
+		faulty[f.Hash()] = true
+	}
+	worked, sudden := known.GoodOf(kind), 0
+	for _, part := range worked {
+		if listed[part] {
+			continue
+		}
+		gone = append(gone, part)
+		if !faulty[part] {
+			sudden++
+		}
+	}
+	return gone, len(gone) == len(worked) || 2*sudden > len(worked)
+}
+
+// pulledSupplies returns the power supplies that a BMC has ceased to list because they were pulled out.
+func pulledSupplies(parts []haven.Part, known ledger.Hardware) (pulled []haven.Part) {
+	if _, renamed := unlistedParts(haven.PartPowerSupply, parts, known); renamed {
+		return nil
+	}
 	for _, name := range known.Supplies {
 		if !lists(parts, haven.PartPowerSupply, name) {
 			pulled = append(pulled, haven.Part{Kind: haven.PartPowerSupply, Name: name, State: haven.PartAbsent})
 		}
 	}
-	if source != haven.SourceBMC || len(pulled) == len(known.Supplies) {
-		return nil
-	}
 	return pulled
+}
+
+// renamedParts returns the fans and power supplies that have new names, once one of their kind reads good. Under
+// the old names they would count as spares.
+func renamedParts(parts []haven.Part, known ledger.Hardware) (old []ledger.PartsOfKind) {
+	for _, kind := range []haven.PartKind{haven.PartFan, haven.PartPowerSupply} {
+		works := func(p haven.Part) bool { return p.Kind == kind && p.State == haven.PartOK }
+		if gone, renamed := unlistedParts(kind, parts, known); renamed && slices.ContainsFunc(parts, works) {
+			old = append(old, ledger.PartsOfKind{Kind: kind, Parts: gone})
+		}
+	}
+	return old
 }
 
 // all returns the observations of all sources. r may be nil.
