@@ -91,15 +91,20 @@ func (hw *hardwareWatcher) announceShared(s *ledger.State, changed map[haven.Hos
 			}
 		}
 		texts := plain.SharedFaultOf(kind)
-		n := Notice{DedupKey: fmt.Sprint(kind, hw.now.Unix())}
+		// The key stays the same if the decision is made again while its commit is under way.
+		noticeAbout := func(first haven.HostID) Notice {
+			return Notice{DedupKey: fmt.Sprintf("%s/%s/%d", kind, first, changed[first].Revision)}
+		}
 		switch {
 		case len(before) == 0 && len(after) > 0:
+			n := noticeAbout(after[0])
 			n.Kind = notify.KindHardwareFault
 			n.Alarm = true
 			n.Title, n.Advice = texts.Title, texts.Advice
 			n.Text = fmt.Sprintf("%s, among them %s. Haven moves no VM because of that.", texts.Title, plain.ListAtMost(after, maxNamesInMessage))
 			hw.notice(n)
 		case len(before) > 0 && len(after) == 0:
+			n := noticeAbout(before[0])
 			n.Kind = notify.KindHardwareFaultOver
 			n.Title = "Resolved: " + texts.Title
 			n.Text = "The hosts no longer share that fault."
