@@ -88,6 +88,7 @@ func TestSensorsBecomeParts(t *testing.T) {
 		{ipmitest.Discrete("CPU2", processor, specific, 1<<7|1<<1), "processor CPU2 critical thermal trip"},
 		{ipmitest.Discrete("DIMM1", memory, specific, 1<<6|1<<0), "memory DIMM1 ok "}, // one corrected error
 		{ipmitest.Discrete("DIMM2", memory, specific, 1<<6|1<<5), "memory DIMM2 warning many corrected errors"},
+		{ipmitest.Discrete("DIMM3", memory, specific, 1<<6|1<<10), "memory DIMM3 warning critical temperature"},
 		{ipmitest.Discrete("PS Redundancy", supply, 0x0b, 1<<1), ""},
 		{ipmitest.Discrete("Fan Presence", fan, 0x08, 1<<0), ""},
 		{ipmitest.Discrete("Intrusion", 0x05, specific, 1<<0), ""},

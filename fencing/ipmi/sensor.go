@@ -98,7 +98,8 @@ func specificScheme(kind haven.PartKind) scheme {
 			warning(1<<2|1<<3|1<<4, "failed at boot"), warning(1<<5, "configuration error"), warning(1<<8, "disabled"),
 		}},
 		haven.PartMemory: {present: 1 << 6, faults: []fault{
-			critical(1<<1|1<<2, "uncorrectable error"), critical(1<<10, "critical temperature"),
+			critical(1<<1|1<<2, "uncorrectable error"),
+			warning(1<<10, "critical temperature"), // A hot room sets it too, and only temperature sensors can show that.
 			warning(1<<5, "many corrected errors"), warning(1<<3, "scrubbing failed"), warning(1<<4, "disabled"), warning(1<<7, "configuration error"),
 		}},
 	}[kind]
