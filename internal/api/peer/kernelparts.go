@@ -9,8 +9,6 @@ import (
 
 // KernelParts is the latest reading of the parts that a host's kernel reports.
 type KernelParts struct {
-	// Number counts the readings of one incarnation.
-	Number uint64 `json:"number"`
 	// Age is the time from the end of the reading to the report.
 	Age   client.Millis `json:"age_ms"`
 	Parts []haven.Part  `json:"parts,omitempty"`

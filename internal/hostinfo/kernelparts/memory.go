@@ -29,6 +29,9 @@ type memoryErrors struct {
 	hours   []errorHour
 	// module is the label of the last module with a new error. An uncorrected one keeps it for errorWindow.
 	module string
+	// unknownUntil is set if the errors from before the first reading may be recent enough to be a fault. The memory
+	// does not read good before then, so a restart of the agent ends no fault, and an old one is not taken for new.
+	unknownUntil time.Time
 }
 
 // errorHour holds the errors of one hour.
@@ -48,10 +51,13 @@ func (r *Reader) memory(now time.Time) (parts []haven.Part) {
 			m := r.controllers[part.Name]
 			if m == nil {
 				m = &memoryErrors{totals: totals, modules: readModules(dir)}
+				if totals.uncorrected > 0 || totals.corrected >= correctedWarning {
+					m.unknownUntil = now.Add(errorWindow)
+				}
 				r.controllers[part.Name] = m
 			}
 			m.update(now, dir, totals)
-			part.State, part.Detail = m.state()
+			part.State, part.Detail = m.state(now)
 		}
 		parts = append(parts, part)
 	}
@@ -118,7 +124,7 @@ func (m *memoryErrors) recent() (sum errorCounts) {
 	return sum
 }
 
-func (m *memoryErrors) state() (haven.PartState, string) {
+func (m *memoryErrors) state(now time.Time) (haven.PartState, string) {
 	recent := m.recent()
 	when := " within 24 h"
 	if m.module != "" {
@@ -132,6 +138,8 @@ func (m *memoryErrors) state() (haven.PartState, string) {
 		return haven.PartCritical, corrected
 	case recent.corrected >= correctedWarning:
 		return haven.PartWarning, corrected
+	case now.Before(m.unknownUntil):
+		return haven.PartUnknown, "it had errors before the agent started"
 	case recent.corrected > 0:
 		return haven.PartOK, corrected
 	}

@@ -96,15 +96,21 @@ func (m *machine) want(states string) (details string) {
 
 func TestHostWithoutSourcesHasNoParts(t *testing.T) { newMachine(t).want("") }
 
+func TestMemoryIsGoodAtFirstOnlyIfItsOldErrorsCannotBeAFault(t *testing.T) {
+	m := newMachine(t)
+	m.set("sys/devices/system/edac/mc", "mc0/ce_count=99", "mc0/ue_count=0", "mc1/ce_count=100", "mc1/ue_count=0", "mc2/ce_count=0", "mc2/ue_count=1")
+	m.want("mc0=ok mc1=unknown mc2=unknown")
+}
+
 func TestMemoryErrorsCountByChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const mc = "sys/devices/system/edac/mc/mc0"
 		m := newMachine(t)
 		m.set(mc, "ce_count=50000", "ue_count=2", "dimm0/dimm_ce_count=50000", "dimm0/dimm_ue_count=2", "dimm0/dimm_label=A1",
 			"dimm1/dimm_ce_count=0", "dimm1/dimm_ue_count=0", "dimm1/dimm_label=B1", "../power/control=auto")
-		m.want("mc0=ok")
+		m.want("mc0=unknown")
 		m.set(mc, "ce_count=50099", "dimm1/dimm_ce_count=99")
-		m.want("mc0=ok")
+		m.want("mc0=unknown")
 		time.Sleep(12 * time.Hour)
 		m.set(mc, "ce_count=50100", "dimm1/dimm_ce_count=100")
 		if got := m.want("mc0=warning"); got != "100 corrected errors within 24 h, the last in B1" {

@@ -21,7 +21,6 @@ const (
 type kernelParts struct {
 	mu      sync.Mutex
 	reading bool // a read has not returned yet
-	number  uint64
 	latest  haven.PartReadings
 }
 
@@ -48,7 +47,6 @@ func (k *kernelParts) end(parts []haven.Part) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.reading = false
-	k.number++
 	k.latest = haven.PartReadings{At: time.Now(), Parts: parts}
 }
 
@@ -60,5 +58,5 @@ func (k *kernelParts) report() *peer.KernelParts {
 	if age > kernelPartsMaxAge {
 		return nil
 	}
-	return &peer.KernelParts{Number: k.number, Age: client.MillisOf(age), Parts: k.latest.Parts}
+	return &peer.KernelParts{Age: client.MillisOf(age), Parts: k.latest.Parts}
 }
