@@ -56,9 +56,9 @@ func (a *app) showRules(list client.Rules) {
 func (a *app) rulesExport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export", Short: "Print the rules as a YAML file", Args: cobra.NoArgs,
-		Long: `Print the rules that were set through Haven, in the form that 'haven rules apply'
-reads. VMs appear by name, so the file also fits a new cluster. Rules in a VM's
-libvirt definition stay there, and defaults are left out.`,
+		Long: `Print the rules that were set through Haven, as a file for 'haven rules apply'.
+VMs appear by name, so the file also fits a new cluster. Rules in a VM's libvirt
+definition stay there, and defaults are left out.`,
 		Example: "  haven rules export > rules.yaml",
 	}
 	to := a.addTargetFlags(cmd)

@@ -52,10 +52,10 @@ func TestEveryVerbIsExplained(t *testing.T) {
 
 // The examples are command lines that the tool understands.
 func TestExamplesParse(t *testing.T) {
-	root := testTree()
-	walk(root, func(c *cobra.Command) {
+	shell := regexp.MustCompile(`^git [^|]* \| | (\|\||>) .*`) // What the shell reads before and after the command.
+	walk(testTree(), func(c *cobra.Command) {
 		for line := range strings.SplitSeq(c.Example, "\n") {
-			line, _, _ = strings.Cut(strings.TrimSpace(line), " || ")
+			line = shell.ReplaceAllString(strings.TrimSpace(line), "")
 			if err := parses(line); err != nil {
 				t.Errorf("%s: example %q: %v", c.CommandPath(), line, err)
 			}

@@ -16,8 +16,8 @@ records no crash and no downtime. Changes to its definition need a shutdown and
 a start instead.
 
 A guest may ignore the request, and then keeps running; Haven neither repeats
-nor forces it. For a guest that hangs, run 'haven vm shutdown --force' and then
-'haven vm start'.
+nor forces it. For a guest that hangs, run 'haven vm shutdown VM --force' and
+then 'haven vm start VM'.
 
 With several VMs, all reboot at once, and a mistyped name changes nothing. If
 one VM is refused, the others go on, and the command fails at the end.`,

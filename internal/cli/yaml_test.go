@@ -60,7 +60,7 @@ func TestEveryCommandPrintsYAML(t *testing.T) {
 	defer agent.Close()
 	compared := 0
 	walk(testTree(), func(c *cobra.Command) {
-		if c.Flag("socket") == nil || strings.Contains(c.Use, "FILE") || c.Name() == "report" { // These read or write a file.
+		if c.Flag("socket") == nil || strings.Contains(c.Use, "FILE") || c.Name() == "report" || c.CommandPath() == "haven rules export" { // These read or write a file.
 			return
 		}
 		args := append(pathOf(c), "--socket", socket)

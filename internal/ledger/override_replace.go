@@ -145,6 +145,6 @@ func (c ReplaceOverrides) events(s *State) []Event {
 // PlaceholderID returns the UUID under which the override of a VM is stored that is not defined yet. Such an override
 // does not expire.
 func PlaceholderID(name string) haven.VMID {
-	sum := sha256.Sum256([]byte("haven rules for " + name))
+	sum := sha256.Sum256([]byte("placeholder for " + name))
 	return haven.VMID(fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16]))
 }

@@ -58,6 +58,7 @@ func TestRulesInAFile(t *testing.T) {
 	}
 	s.says(t, apply, file, cli.ExitOK, "The rules match the file")
 	s.says(t, apply, s.says(t, "rules export", "", cli.ExitOK, `members: \[vm1, vm2\]`), cli.ExitOK, "The rules match the file")
+	s.says(t, apply, s.says(t, "rules export -o yaml", "", cli.ExitOK, `members: \[vm1, vm2\]`), cli.ExitOK, "The rules match the file")
 	if log := s.says(t, "audit", "", cli.ExitOK, "applied a file of rules to vm1, vm2 and vm3"); strings.Count(log, "a file of rules") != 1 {
 		t.Error("the audit log has a file that changed nothing")
 	}

@@ -51,7 +51,7 @@ func TestEveryNoticeIsInTheCatalogue(t *testing.T) {
 		notify.KindNoQuorum, notify.KindQuorum, notify.KindImpostor, notify.KindStoppingVMs, notify.KindNoLongerStoppingVMs, notify.KindHoldAlarm, notify.KindDeviceBad, notify.KindDeviceGood,
 		notify.KindReloadBad, notify.KindWatchdogTrouble, notify.KindWatchdogWorks, notify.KindCapacityLost, notify.KindCapacityBack,
 		notify.KindCertificateExpires, notify.KindLedgerDiffers, notify.KindDataDir, notify.KindDataDirLow, notify.KindDataDirOK, notify.KindNotReady, notify.KindReady, notify.KindAutostartLost, notify.KindNeedsFullBackup, notify.KindLockReleaseFailed,
-		notify.KindImageTaken, recovery.KindGuestFails, recovery.KindGuestWorks,
+		notify.KindImageTaken, recovery.KindGuestFails, recovery.KindGuestWorks, notify.KindHardwareFault, notify.KindHardwareFaultOver,
 	}
 	for name := range known {
 		if !given[name] && !slices.Contains(own, name) {
