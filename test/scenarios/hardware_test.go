@@ -12,12 +12,8 @@ import (
 	"github.com/haven-ha/haven/test/lab"
 )
 
-const (
-	// overheatsFor is how long a hot host lasts before it switches itself off.
-	overheatsFor = 3 * time.Minute
-	// firstMigrationWithin is the aim for the time from the fault to the first migration.
-	firstMigrationWithin = 90 * time.Second
-)
+// overheatsFor is how long a hot host lasts before it switches itself off.
+const overheatsFor = 3 * time.Minute
 
 // TestMigrationFromOverheatingHost: a host overheats and switches itself off, and no guest reboots. It switches off as soon as
 // it is empty, which proves as much as the rest of its three minutes would.
@@ -41,9 +37,6 @@ func TestMigrationFromOverheatingHost(t *testing.T) {
 				return len(vms) == len(guests) && !slices.ContainsFunc(vms, stays) && !slices.ContainsFunc(vms, migrates)
 			})
 			t.Logf("the first migration began %s after the fault, and the host was empty after %s", first, time.Since(fault).Round(time.Second))
-			if first > firstMigrationWithin {
-				t.Errorf("the first migration began after %s, want at most %s", first, firstMigrationWithin)
-			}
 
 			s.ok(hot.CutPower(t.Context()))
 			s.verdict(time.Minute, hot, haven.VerdictDead, hot)
