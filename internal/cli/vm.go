@@ -179,6 +179,9 @@ func (a *app) changePolicy(cmd *cobra.Command, f *actFlags, vm string, act clien
 		return err
 	}
 	a.showChangedVM(before, v, act.Protect != "")
+	if act.Protect == "yes" && !v.Protected {
+		a.printWrapped("", "The choice is saved. Protection starts once the VM runs and its definition is in the ledger; check with 'haven vm show'.")
+	}
 	if act.Protect == "no" && !v.Protected {
 		a.printWrapped("", "If Haven had switched its autostart off, its host restores that in about 10 s. Do not reboot the host before then.")
 	}

@@ -48,12 +48,13 @@ func (a *app) showPolicyProblems(v client.VMDetail) {
 func (a *app) showChangedVM(before, after client.VMDetail, protection bool) {
 	if protection {
 		a.showVM(after.VM)
-	} else {
-		a.printWrapped("", "The policy of "+cmp.Or(after.Name, string(after.VM.VM))+":")
+		a.showPolicyProblems(after)
+		return
 	}
+	a.printWrapped("", "The policy of "+cmp.Or(after.Name, string(after.VM.VM))+":")
 	a.printf("\n")
 	a.showPolicyChanges(before, after)
-	if !protection && after.Readiness != nil {
+	if after.Readiness != nil {
 		a.printf("\n")
 		a.printWrapped("", "Failover: "+after.Readiness.Text)
 	}

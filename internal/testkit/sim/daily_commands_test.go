@@ -218,6 +218,11 @@ func TestOutputHasNoRepeats(t *testing.T) {
 			l.expect("haven vm set {vm} priority=high", cli.ExitOK, "No field has changed")
 			l.expect("haven vm unset {vm} priority", cli.ExitOK, "priority medium default high")
 		},
+		"a change of protection lists no priority": func(l lifecycle) {
+			l.expect("haven vm unprotect {vm}", cli.ExitOK, "Protected no", "!priority")
+			l.Sleep(10 * time.Second)
+			l.expect("haven vm protect {vm}", cli.ExitOK, "The choice is saved", "!priority")
+		},
 		"the quorum warning is listed once": func(l lifecycle) {
 			l.h.PowerOff(false)
 			l.Recovered(2*time.Minute, l.h.N())
