@@ -172,7 +172,7 @@ func TestRebalanceStops(t *testing.T) {
 }
 
 func TestRebalanceModes(t *testing.T) {
-	for mode, migrations := range map[string]int{"off": 0, "suggest": 0, "auto": 2} {
+	for mode, migrations := range map[string]int{"off": 0, "suggest": 0, "auto": 3} {
 		if testing.Short() && mode == "off" {
 			continue
 		}
@@ -181,8 +181,14 @@ func TestRebalanceModes(t *testing.T) {
 				fragment(d)
 				d.Sleep(20 * time.Second)
 				wantMigrations(d.Cluster, 0)
-				d.Sleep(90 * time.Second)
+				d.Sleep(2 * time.Minute)
 				wantMigrations(d.Cluster, migrations)
+				if mode == "auto" { // By then the hosts have measured their load, so that a spread is possible too.
+					moves := rebalanceOf(d.Cluster).Run.Moves
+					if moves[0].Goal != "failover" || moves[1].Goal != "failover" || moves[2].Goal != "spread" {
+						d.Broken("the migrations are %+v", moves)
+					}
+				}
 				if st := get[client.Status](d.Cluster, "/v1/status"); (st.Rebalance != "") != (mode == "suggest") {
 					d.Broken("the status says %q", st.Rebalance)
 				}
