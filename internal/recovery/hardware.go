@@ -34,6 +34,7 @@ func (hw *hardwareWatcher) step(s *ledger.State) {
 		}
 	}
 	changes := hw.tracker.Step(s, in)
+	hw.suspectHosts = hw.tracker.Suspects(s)
 	after := map[haven.HostID]ledger.Hardware{}
 	for _, c := range changes {
 		hw.propose(c)

@@ -145,6 +145,7 @@ func MigrationObstacles(s *ledger.State, in Input, info haven.VMInfo, host haven
 const (
 	rankOneWay = iota + 1
 	rankUnchecked
+	rankSuspect
 	rankTried
 )
 
@@ -157,6 +158,11 @@ func (mg *migrator) lastChoices(s *ledger.State, l pendingMove) map[haven.HostID
 	for host, result := range check.Targets {
 		if result.Met == haven.Unknown {
 			ranks[host] = rankUnchecked
+		}
+	}
+	if l.want.Cause == ledger.MoveHardware { // Hosts that fail together are not found to do so at the same moment.
+		for _, host := range mg.suspectHosts {
+			ranks[host] = rankSuspect
 		}
 	}
 	for i, f := range check.Failures {

@@ -32,6 +32,7 @@ type stepContext struct {
 	inFlight      map[string]time.Time // when each unfinished action began, by its key
 	healthySince  map[haven.HostID]time.Time
 	holdRefreshed map[haven.VMID]time.Time // when the detail of a VM's hold was last written
+	suspectHosts  []haven.HostID           // see hardware.Tracker.Suspects
 }
 
 func newStepContext(cfg Config) *stepContext {

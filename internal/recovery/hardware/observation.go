@@ -93,6 +93,11 @@ func (o *observation) isSuspect() bool {
 	return o.staysBad() || (o.isBad() && !flaps)
 }
 
+// awaitsFault reports whether a part that has worked is suspect, and the ledger has no fault for it.
+func (o *observation) awaitsFault(known ledger.Hardware) bool {
+	return o.isSuspect() && known.WasGood(o.part.Kind, o.hash) && indexOfFault(known.Faults, o) < 0
+}
+
 // reading is the latest reading of a source.
 type reading struct {
 	at    time.Time

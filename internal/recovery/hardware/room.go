@@ -65,7 +65,7 @@ func troubleOf(known ledger.Hardware, r *runningHost, kind haven.PartKind) (onse
 		}
 	}
 	for o := range r.all() {
-		if o.part.Kind == kind && o.isSuspect() && known.WasGood(kind, o.hash) && indexOfFault(known.Faults, o) < 0 {
+		if o.part.Kind == kind && o.awaitsFault(known) {
 			onset = earlier(onset, o.badSince)
 			confirmed = confirmed || o.staysBad()
 		}

@@ -68,6 +68,20 @@ func (t *Tracker) Step(s *ledger.State, in Input) (changes []ledger.RecordHardwa
 	return changes
 }
 
+// Suspects returns the hosts with a part that has turned bad, and has no fault yet.
+func (t *Tracker) Suspects(s *ledger.State) (hosts []haven.HostID) {
+	for id, r := range t.hosts {
+		for o := range r.all() {
+			if h := s.Hosts[id]; h != nil && o.awaitsFault(h.Hardware) {
+				hosts = append(hosts, id)
+				break
+			}
+		}
+	}
+	slices.Sort(hosts)
+	return hosts
+}
+
 // observe notes the new readings of the running hosts, and forgets those of the others.
 func (t *Tracker) observe(s *ledger.State, in Input) {
 	if t.hosts == nil {
