@@ -44,6 +44,9 @@ type demo struct {
 	brokenFan map[haven.HostID]bool
 	hadLease  map[haven.HostID]bool // whether a storage lease was in force when the host was unplugged
 
+	closed chan struct{}
+	fans   sync.WaitGroup // see stopFanOnceRead
+
 	mu    sync.Mutex
 	first haven.HostID // whom to ask first: the master, as far as is known
 }
@@ -63,6 +66,7 @@ func newDemo(o options, dir string) (*demo, error) {
 	d := &demo{
 		truth: newTruth(), logs: logs, names: map[haven.VMID]string{}, addresses: map[netip.Addr]bool{},
 		unplugged: map[haven.HostID]bool{}, brokenFan: map[haven.HostID]bool{}, hadLease: map[haven.HostID]bool{},
+		closed: make(chan struct{}),
 	}
 	machines := o.hosts + 1 // with the spare one
 	network := freeNet(machines)
@@ -75,6 +79,7 @@ func newDemo(o options, dir string) (*demo, error) {
 		Hosts: o.hosts, Spare: true, Lease: true, Dir: dir, StoreChild: []string{"/proc/self/exe", storeChild}, Net: network,
 		MemoryMiB: hostMemoryMiB(vms),
 		Config:    func(yaml string) string { return withZones(asAfterInit(yaml), o.hosts) },
+		Sensors:   sensors(true),
 		Deps:      d.confine,
 		OnEvent:   d.truth.note,
 		Secrets:   &minicluster.Secrets{BMC: bmcPassword, Gossip: []byte((rand.Text() + rand.Text())[:32])},
@@ -95,9 +100,6 @@ func newDemo(o options, dir string) (*demo, error) {
 	if d.asOperator, err = d.cluster.Gateway("demo", pki.RoleOperator); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
-	for _, h := range append(slices.Clone(d.cluster.Hosts()), d.cluster.Spare()) {
-		h.BMC.SetSensors(sensors(true)...)
-	}
 	for i, vm := range vms {
 		if err := d.userStarts(vm, d.cluster.Hosts()[i%o.hosts]); err != nil {
 			return nil, errors.Join(err, d.close())
@@ -116,6 +118,8 @@ func (d *demo) userStarts(vm vmSpec, h *minicluster.Host) error {
 }
 
 func (d *demo) close() error {
+	close(d.closed)
+	d.fans.Wait()
 	d.cluster.Close()
 	return d.logs.Close()
 }

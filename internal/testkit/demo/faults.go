@@ -66,8 +66,7 @@ func (d *demo) setPart(id haven.HostID, part string, works bool) error {
 	case "bmc":
 		h.BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = !works })
 	case "fan":
-		d.brokenFan[id] = !works
-		h.BMC.SetSensors(sensors(works)...)
+		d.setFan(h, works)
 	default:
 		return fmt.Errorf("part %q: %w", part, errNoSuch)
 	}

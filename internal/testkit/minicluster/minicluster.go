@@ -66,6 +66,8 @@ type Options struct {
 	Files bool
 	// NoServices makes hosts refuse to reboot or power off for a roll or a cluster shutdown.
 	NoServices bool
+	// Sensors are those that each BMC has at first.
+	Sensors []ipmitest.Sensor
 	// UUID returns a host's firmware UUID. It may be nil.
 	UUID func(haven.HostID) string
 	// NFS returns a host's NFS mounts and routes; nil for none.
@@ -194,6 +196,7 @@ func (c *Cluster) addHost(i int) error {
 	h.BMC, err = ipmitest.Start(c.bmcAddr(h), ipmitest.Config{
 		Accounts: []ipmitest.Account{{Name: "haven", Password: password, Privilege: ipmitest.Operator}}, KG: kg,
 		GUID: [16]byte{0xa1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14 + byte(i/100), c.opts.Net[1], byte(i + 1)}, Off: true,
+		Sensors: c.opts.Sensors,
 		OnPower: func(on bool) error {
 			if on {
 				return h.boot()
