@@ -91,6 +91,9 @@ func (s *suite) policy(t *testing.T) {
 	eval[chromedp.Void](p, `document.querySelector("#ask-groups").value = ""`)
 	p.write("#ask-groups", "web/keep-apart/preferred"+kb.Enter)
 	p.until("the policy is shown", says("#view", "web/keep-apart/preferred"))
+	p.until("with a warning", says("#ask", "the group web has one member"))
+	p.do(chromedp.KeyEvent(kb.Escape))
+	p.until("the warning is closed", `!document.querySelector("#ask").open`)
 	want := haven.Group{Name: "web", Rule: haven.KeepApart, Strength: haven.GroupPreferred}
 	if got := said().Policy; got.Priority != haven.PriorityHigh || !slices.Equal(got.Groups, []haven.Group{want}) || got.From["priority"] != haven.PolicyLedger {
 		t.Errorf("the API has %+v", got)
