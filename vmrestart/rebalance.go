@@ -31,8 +31,9 @@ type BalanceHost struct {
 	OvercommitMiB uint64
 	// OtherVMsMiB is the memory of its VMs that are not in Balance.VMs.
 	OtherVMsMiB uint64
-	// Measured is set if the fields below are known.
-	Measured bool
+	// Measured is set if the fields below are known. Bounded is set instead if VMs have arrived or left since the
+	// measurement. MilliCPU and SpareMiB then assume that the new ones use all that they have.
+	Measured, Bounded bool
 	// MilliCPU is its CPU use, with that of its VMs, in thousandths of one CPU.
 	MilliCPU int
 	// SpareMiB is the unused memory beyond what the host needs to work well. It may be negative.
@@ -154,6 +155,9 @@ func (c Balance) CheckMove(m Move) error {
 		}
 	case m.Goal == GoalRule && b.totalDeficit(strictRules, failoverPlan{}).count <= b.unavoidableViolations(true):
 		g = preferredRules // No strict rule is left to repair, and only that justifies a busy target.
+	}
+	if g >= relieveLoad && b.hosts[to].Bounded { // Otherwise each move would wait for the measurement of the one before.
+		b.hosts[to].Measured = true
 	}
 	if !b.accepts(g, v, to) {
 		return fmt.Errorf("%s is too busy or unstable, or its load is not measured yet", m.To)

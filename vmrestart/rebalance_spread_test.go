@@ -50,6 +50,22 @@ func eachVM(change func(*BalanceVM)) func(*Balance) {
 	}
 }
 
+func TestSpreadGoesOnWhileItsTargetCannotBeBusy(t *testing.T) {
+	m := Rebalance(countsOf(9, 0)).Moves[0]
+	for name, tc := range map[string]struct {
+		bounded  bool
+		milliCPU int
+		goesOn   bool
+	}{"idle at worst": {true, 1000, true}, "busy at worst": {true, 8000, false}, "never measured": {false, 0, false}} {
+		c := countsOf(9, 0)
+		target := &c.Hosts[1]
+		target.Measured, target.Bounded, target.MilliCPU = false, tc.bounded, tc.milliCPU
+		if err := c.CheckMove(m); (err == nil) != tc.goesOn {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
 func TestSpread(t *testing.T) {
 	same := func(*Balance) {}
 	for _, tc := range []struct {

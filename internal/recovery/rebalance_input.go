@@ -117,7 +117,8 @@ func balanceHost(plan vmrestart.PlanHost, view HostView, cfg Config) vmrestart.B
 	h.LastResort = h.LastResort || !view.LastInventory().Complete
 	u := view.Usage
 	used := cfg.ReserveMiB
-	var measured, present int
+	var measured, present, newVCPUs int
+	var newMiB uint64
 	for _, info := range view.LastInventory().VMs {
 		if !info.State.Present() {
 			continue
@@ -129,6 +130,9 @@ func balanceHost(plan vmrestart.PlanHost, view HostView, cfg Config) vmrestart.B
 		}
 		if milli, ok := u.VMs[info.ID]; ok {
 			h.MilliCPU, measured = h.MilliCPU+milli, measured+1
+		} else {
+			newVCPUs += info.VCPUs
+			newMiB += info.MemoryMiB + cfg.OverheadMiB
 		}
 	}
 	if h.FreeMiB == 0 {
@@ -141,8 +145,11 @@ func balanceHost(plan vmrestart.PlanHost, view HostView, cfg Config) vmrestart.B
 	spare := int64(u.AvailableMiB) - int64(view.Load.MemoryMiB*availablePercent/100)
 	h.MemoryPressure = u.MemoryPressure && spare < 0
 	h.Measured = measured == present && measured == len(u.VMs)
-	if !h.Measured {
-		return h // A VM has arrived or left since the load was measured.
+	if !h.Measured { // A VM has arrived or left since the load was measured.
+		h.Bounded = true
+		h.MilliCPU = max(h.MilliCPU+u.Other, u.Latest) + 1000*newVCPUs
+		h.SpareMiB = spare - int64(newMiB)
+		return h
 	}
 	// Add up the load of the VMs that are on the host now. The host's own mean would include VMs that have left.
 	h.MilliCPU, h.SpareMiB = h.MilliCPU+u.Other, spare

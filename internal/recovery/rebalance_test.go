@@ -115,6 +115,18 @@ func TestOnlyLastingLoadCountsAsCPUPressure(t *testing.T) {
 	})
 }
 
+func TestVMThatIsNotMeasuredYetCountsInFull(t *testing.T) {
+	p := newQuietPair()
+	view := p.in.Hosts["a"]
+	view.Usage = &usage.Report{Latest: 300, Other: 100, AvailableMiB: 800, VMs: map[haven.VMID]int{"vm": 150}}
+	view.RawInventory.VMs = append(view.RawInventory.VMs, haven.VMInfo{ID: "new", State: haven.VMRunning, MemoryMiB: 200, VCPUs: 2})
+	p.in.Hosts["a"] = view
+	h := NewPlanningInput(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1).Hosts[0]
+	if h.Measured || !h.Bounded || h.MilliCPU != 2300 || h.SpareMiB != 500 {
+		t.Errorf("got %+v", h)
+	}
+}
+
 func TestRebalanceYieldsToARestart(t *testing.T) {
 	for _, reason := range []string{haven.HoldCapacity, haven.HoldNoHost} {
 		for after, want := range map[time.Duration]bool{time.Second: true, -time.Hour: false} {
