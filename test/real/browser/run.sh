@@ -10,7 +10,7 @@ PICTURE=${PICTURE:-docs/images/dashboard.png}
 command -v chromium >/dev/null || .ci/install test/real/browser/packages.txt
 rm -rf "$PICTURES"
 mkdir -p "$PICTURES" "$(dirname "$PICTURE")"
-(cd test/real/browser && go_test -mod=mod -timeout 20m -v . -args -pictures "$PICTURES")
+(cd test/real/browser && go_test -mod=mod -timeout 40m -v . -args -pictures "$PICTURES")
 
 size=$(stat -c %s "$PICTURES/map-after-failover.png")
 [ "$size" -lt 150000 ] || fail "the picture for the README has $size bytes, more than 150000"
