@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +52,6 @@ type Target struct {
 	MinSeverity Severity
 	Brief       bool          // see Audience
 	Gap         time.Duration // see Limits
-	MaxPause    time.Duration // replaces that of Limits, unless it is zero
 	Sender      Sender
 }
 
@@ -123,7 +121,7 @@ func (n *Notifier) SetTargets(targets []Target, limits Limits) {
 	var all []*target
 	for _, t := range targets {
 		limits := limits
-		limits.Gap, limits.MaxPause = t.Gap, cmp.Or(t.MaxPause, limits.MaxPause)
+		limits.Gap = t.Gap
 		next := &target{Target: t, cfg: &n.cfg, mu: new(sync.Mutex), queue: NewQueue(limits, ongoing), wake: make(chan struct{}, 1)}
 		if i := slices.IndexFunc(old, func(o *target) bool { return o.Name == t.Name }); i >= 0 {
 			next.mu, next.queue, next.wake = old[i].mu, old[i].queue, old[i].wake

@@ -36,9 +36,12 @@ type Limits struct {
 func DefaultLimits() Limits {
 	return Limits{
 		PerMinute: 10, MaxQueued: 500, ReminderInterval: time.Hour, RepeatInterval: time.Minute,
-		FirstPause: 5 * time.Second, MaxPause: 5 * time.Minute, MaxAge: 24 * time.Hour, MaxPermanentErrors: 5,
+		FirstPause: 5 * time.Second, MaxPause: time.Minute, MaxAge: 24 * time.Hour, MaxPermanentErrors: 5,
 	}
 }
+
+// MaxRetryAfter caps the delay that a target can request.
+const MaxRetryAfter = 10 * time.Minute
 
 // summaryEvents is the number of events that a summary lists individually.
 const summaryEvents = 5
@@ -335,7 +338,7 @@ func (q *Queue) Failed(now time.Time, after time.Duration, permanent bool) {
 	if len(q.inFlight) > 0 && q.inFlight[0].Severity == Critical {
 		q.critical.failed(now, q.limits)
 	}
-	q.notBefore = now.Add(max(q.limits.Gap, min(after, 2*q.limits.MaxPause)))
+	q.notBefore = now.Add(max(q.limits.Gap, min(after, MaxRetryAfter)))
 	for _, w := range q.inFlight {
 		w.sending = false
 		if permanent {

@@ -188,7 +188,7 @@ func TestQueueRetriesWithGrowingPauses(t *testing.T) {
 	q := newQueue(nil)
 	q.Add(at(0), event("fencing", "f", Critical))
 	now := at(0)
-	for _, want := range []time.Duration{5, 10, 20, 40, 80, 160, 300, 300} {
+	for _, want := range []time.Duration{5, 10, 20, 40, 60, 60} {
 		next(t, q, now)
 		q.Failed(now, 0, false)
 		none(t, q, now, now.Add(want*time.Second))

@@ -70,7 +70,7 @@ func (n notifier) Configure(c config.Notify) error {
 		s, err := n.build.webhook(w)
 		t, events := notify.Target{Name: w.Name, Type: "webhook"}, w.Events
 		if w.IsChat() {
-			events, t.Gap, t.MaxPause = cmp.Or(events, "brief"), webhook.ChatGap, webhook.MaxChatPause
+			events, t.Gap = cmp.Or(events, "brief"), webhook.ChatGap
 		}
 		add(t, w.MinSeverity, events, s, err)
 	}

@@ -11,12 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// maxRetryAfter caps the delay that a server can request with Retry-After.
-const maxRetryAfter = 10 * time.Minute
-
-// MaxChatPause caps every delay before a chat is tried again. People wait for these messages, and Discord's
+// maxChatPause caps the delay that a chat can request. People wait for these messages, and Discord's
 // Retry-After can be in milliseconds.
-const MaxChatPause = time.Minute
+const maxChatPause = time.Minute
 
 // mattermostError matches the body of Mattermost's errors. It answers 400 to whatever goes wrong with a webhook,
 // including an outage of its database.
@@ -36,7 +33,7 @@ func (s *Sender) refusal(where string, answer *http.Response, body []byte) *noti
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		e.RetryAfter = retryAfter(answer.Header.Get("Retry-After"), s.cfg.Now())
 		if s.cfg.Format.isChat() {
-			e.RetryAfter = min(e.RetryAfter, MaxChatPause)
+			e.RetryAfter = min(e.RetryAfter, maxChatPause)
 		}
 	}
 	return e
@@ -59,13 +56,13 @@ func (s *Sender) advice(code int) string {
 	return ""
 }
 
-// retryAfter parses a Retry-After header, in seconds or as a date, and caps the delay at maxRetryAfter.
+// retryAfter parses a Retry-After header, in seconds or as a date, and caps the delay at notify.MaxRetryAfter.
 func retryAfter(text string, now time.Time) time.Duration {
 	var d time.Duration
 	if n, err := strconv.Atoi(text); err == nil {
-		d = time.Duration(min(n, int(maxRetryAfter/time.Second))) * time.Second
+		d = time.Duration(min(n, int(notify.MaxRetryAfter/time.Second))) * time.Second
 	} else if at, err := http.ParseTime(text); err == nil {
 		d = at.Sub(now)
 	}
-	return max(0, min(d, maxRetryAfter))
+	return max(0, min(d, notify.MaxRetryAfter))
 }

@@ -41,7 +41,10 @@ func TestSiteSeeds(t *testing.T) {
 		271700038, // The agent that had reported the lost quorum ended on a full disk, and nobody reported the end.
 		271215006, // Each "haven vm retry" began the delay of the message about the failed start again.
 	}
-	playSites(t, seedsAnd(3, failedWithoutGuests...), failedWithoutGuests, true, func(s site) {
+	failedBefore := []uint64{
+		280102006, // Critical messages waited for their retry for minutes after the network had returned.
+	}
+	playSites(t, seedsAnd(3, append(failedBefore, failedWithoutGuests...)...), failedWithoutGuests, true, func(s site) {
 		s.drawServers()
 		s.playWithGuests(func(s site) {
 			s.playWithParts(func(s site) { s.play(append(s.siteEvents(), s.hostEvents()...)) })
