@@ -102,11 +102,14 @@ func lastMarkedAt(h *ledger.Host, path gueststatus.Path) (at time.Time) {
 }
 
 // guestToTestWith returns a VM on another host that has traffic on the path of a mark, and whose needs the marked host
-// meets, or nil. It prefers the VM that left the mark.
+// meets, or nil. Both hosts must respond. It prefers the VM that left the mark.
 func guestToTestWith(s *ledger.State, in *Input, host haven.HostID, mark ledger.CutOffMark) (found *ledger.VM) {
+	if !in.Hosts[host].Connected {
+		return nil
+	}
 	isOnPath := func(f gueststatus.Flow) bool { return includes(mark.Path, f.Path) }
 	suits := func(vm *ledger.VM) bool {
-		if vm == nil || !vm.Runs() || vm.Owner == host {
+		if vm == nil || !vm.Runs() || vm.Owner == host || !in.Hosts[vm.Owner].Connected {
 			return false
 		}
 		return slices.ContainsFunc(vm.Baseline.Flows, isOnPath) && len(unmetBy(vm, []haven.HostID{host}, *in)) == 0
