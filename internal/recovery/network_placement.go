@@ -84,11 +84,13 @@ func (pl *placer) awaitsNetworks(s *ledger.State, vm *ledger.VM) bool {
 }
 
 // keepNetworks rules out the migration targets on which a VM would lose a network. If the VM's host is shutting
-// down, the VM cannot wait, so those targets only become the last choice.
+// down, the VM cannot wait, so those targets only become the last choice. From a failing host, it goes to one whose
+// links may be flapping, but not to one where it is known to be cut off.
 func (mg *migrator) keepNetworks(s *ledger.State, l pendingMove, want *vmrestart.PlanVM) {
 	mg.placement.rankByNetworks(s, l.vm, want)
 	if l.want.Cause != ledger.MoveShutdown {
-		want.Lacks = withReasons(want.Lacks, NetworkUnfit(s, l.vm, &mg.in, &mg.cfg, !l.want.asked()))
+		canWait := !l.want.asked() && l.want.Cause != ledger.MoveHardware
+		want.Lacks = withReasons(want.Lacks, NetworkUnfit(s, l.vm, &mg.in, &mg.cfg, canWait))
 	}
 	want.Lacks = withReasons(mg.cutOffHosts(s).unfitFor(s, l, mg.now, &mg.cfg), want.Lacks)
 	if l.want.CutOff { // NetworkUnfit allows these hosts if the network is down on the VM's own host too.

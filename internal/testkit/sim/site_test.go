@@ -43,6 +43,8 @@ func TestSiteSeeds(t *testing.T) {
 	}
 	failedBefore := []uint64{
 		280102006, // Critical messages waited for their retry for minutes after the network had returned.
+		280102215, // The status advised migrating a VM from a host whose agent was down.
+		280102296, // A VM stayed on a failing host, because a false alarm had moved it from the only other one.
 	}
 	playSites(t, seedsAnd(3, append(failedBefore, failedWithoutGuests...)...), failedWithoutGuests, true, func(s site) {
 		s.drawServers()
