@@ -9,7 +9,7 @@
 - name: Apply the rules
   ansible.builtin.command:
     argv: "{{ ['haven', 'rules', 'apply', '-', '-o', 'json', '--reason', 'Ansible'] + haven_rules_args + (['--dry-run'] if ansible_check_mode else []) }}"
-    stdin: "{{ haven_rules if haven_rules is string else haven_rules | to_nice_yaml }}"
+    stdin: "{{ haven_rules if haven_rules is string else haven_rules | default({}) | to_nice_yaml }}"
   delegate_to: "{{ haven_inviter }}"
   run_once: true
   when: not haven_rules_wait | bool
