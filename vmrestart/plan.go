@@ -231,7 +231,7 @@ func (p *planner) bestHost(v, other int, fits func(h int) bool) int {
 }
 
 // IsLastChoice reports whether a host gets only the VMs that the other hosts cannot take or failed to start.
-func (h PlanHost) IsLastChoice() bool { return h.LastResort || h.Hardware > haven.DegreeNone }
+func (host PlanHost) IsLastChoice() bool { return host.LastResort || host.Hardware > haven.DegreeNone }
 
 // loadBand is the step in which load is compared, in percent, so that noise does
 // not outweigh memory.

@@ -294,14 +294,7 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 		a.printField("Not fenced", h.WrongDevice)
 	}
 	if h.Role != haven.RoleWitness {
-		a.printField("VMs", fmt.Sprintf("%d protected", h.VMs))
-		if h.Connected {
-			a.printField("Memory", fmt.Sprintf("%s free of %s", formatMemory(h.Load.MemoryFreeMiB), formatMemory(h.Load.MemoryMiB)))
-		}
-		if h.Connected && h.Load.HugePagesMiB > 0 {
-			a.printField("Huge pages", fmt.Sprintf("%s free of %s; other VMs cannot use this part of the memory",
-				formatMemory(h.Load.HugePagesFreeMiB), formatMemory(h.Load.HugePagesMiB)))
-		}
+		a.showHostLoad(h)
 	}
 	a.showHardware(h.Hardware)
 	if h.Proof != nil {
@@ -325,6 +318,19 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 	if len(h.Evidence) > 0 {
 		a.printf("\nEvidence\n")
 		a.showEvidence("  ", h.Evidence, names)
+	}
+}
+
+// showHostLoad prints the VMs and the memory of a hypervisor.
+func (a *app) showHostLoad(h client.Host) {
+	a.printField("VMs", fmt.Sprintf("%d protected", h.VMs))
+	if !h.Connected {
+		return
+	}
+	a.printField("Memory", fmt.Sprintf("%s free of %s", formatMemory(h.Load.MemoryFreeMiB), formatMemory(h.Load.MemoryMiB)))
+	if h.Load.HugePagesMiB > 0 {
+		a.printField("Huge pages", fmt.Sprintf("%s free of %s; other VMs cannot use this part of the memory",
+			formatMemory(h.Load.HugePagesFreeMiB), formatMemory(h.Load.HugePagesMiB)))
 	}
 }
 

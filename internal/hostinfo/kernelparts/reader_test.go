@@ -175,8 +175,13 @@ func TestNVMeLogIsReadRarely(t *testing.T) {
 			warnings, used byte
 			want           haven.PartState
 		}{
-			{0, 120, haven.PartOK}, {1, 0, haven.PartWarning}, {2, 0, haven.PartWarning}, {4, 3, haven.PartCritical},
-			{4, 100, haven.PartWarning}, {5, 100, haven.PartCritical}, {8, 0, haven.PartCritical},
+			{0, 120, haven.PartOK},
+			{1, 0, haven.PartWarning},
+			{2, 0, haven.PartWarning},
+			{4, 3, haven.PartCritical},
+			{4, 100, haven.PartWarning},
+			{5, 100, haven.PartCritical},
+			{8, 0, haven.PartCritical},
 		} {
 			m.nvmeLog = make([]byte, nvmeLogSize)
 			m.nvmeLog[0], m.nvmeLog[5] = tt.warnings, tt.used

@@ -17,9 +17,9 @@ import (
 const (
 	// ConfirmAfter is how long a part must read bad to have a fault.
 	ConfirmAfter = 30 * time.Second
-	// RepairedAfter is how long it must then read good for the fault to end, and RepairedAgainAfter the same for
-	// a fault that has recurred.
-	RepairedAfter      = 5 * time.Minute
+	// RepairedAfter is how long it must then read good for the fault to end.
+	RepairedAfter = 5 * time.Minute
+	// RepairedAgainAfter is the same for a fault that has recurred.
 	RepairedAgainAfter = time.Hour
 	// RemembersFor is how long after the end of a fault another one of the same part counts as a recurrence.
 	RemembersFor = 7 * 24 * time.Hour

@@ -210,7 +210,7 @@ func (d *demo) learn(st client.Status) {
 func (d *demo) adopt(ctx context.Context) {
 	d.postUntilDone(ctx, client.PathConfigAdopt, client.AdoptAct{})
 	d.postUntilDone(ctx, client.PathSigner, client.SignerAct{
-		Act: client.Act{Force: true}, Certificate: string(d.signer.Cert), PrivateKey: string(d.signer.Key),
+		Force: true, Certificate: string(d.signer.Cert), PrivateKey: string(d.signer.Key),
 	})
 }
 

@@ -195,7 +195,7 @@ func (k *checker) see(e Event) []string {
 		k.commit(e)
 	case GateOpens, LateWriteLands:
 		k.followLease(e)
-	case GateCloses, RevokedReset, LateWriteRefused, ProgramRuns, RollReboots, ReadmitSent, Access, Refreshed, WatchdogFired, PillObeyed, BMCBlinks, SwitchedOff, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated, NFSCall, LocksReleased, Latent: // nothing to check
+	case GateCloses, RevokedReset, LateWriteRefused, ProgramRuns, RollReboots, ReadmitSent, Access, Refreshed, WatchdogFired, PillObeyed, BMCBlinks, SwitchedOff, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated, NFSCall, LocksReleased, Latent, Sensor: // nothing to check
 	}
 	return slices.Clone(k.bad[before:])
 }
