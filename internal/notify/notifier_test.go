@@ -126,11 +126,11 @@ func TestEventsAreDeliveredAfterAnOutage(t *testing.T) {
 		time.Sleep(time.Minute)
 		n.Notify(Event{Kind: "host-proved-dead", Host: "kvm-03", Incident: "i1"})
 		synctest.Sleep(9 * time.Minute)
-		if tries < 4 || tries > 11 { // The critical event begins with short pauses again.
+		if tries < 10 || tries > 18 { // One a minute, but each event begins with shorter pauses.
 			t.Errorf("%d tries in ten minutes", tries)
 		}
 		s.set(nil)
-		synctest.Sleep(6 * time.Minute)
+		synctest.Sleep(time.Minute)
 		if got := s.ids(); len(got) != 2 || got[0] != "host-proved-dead/i1/kvm-03" {
 			t.Errorf("got %v", got)
 		}
