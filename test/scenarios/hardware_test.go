@@ -28,7 +28,7 @@ func TestMigrationFromOverheatingHost(t *testing.T) {
 			fault := time.Now()
 			s.ok(hot.SetTemperature(98))
 			stays := func(v client.VM) bool { return string(v.Owner) == hot.Name }
-			migrates := func(v client.VM) bool { return v.Migration != nil }
+			migrates := func(v client.VM) bool { return v.Migration != nil && v.Migration.EndedAt.IsZero() }
 			ask(s, overheatsFor, "/v1/vms", "the first migration", func(vms []client.VM) bool {
 				return slices.ContainsFunc(vms, func(v client.VM) bool { return migrates(v) || !stays(v) })
 			})
