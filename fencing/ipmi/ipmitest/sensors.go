@@ -102,8 +102,11 @@ func (s Sensor) reading() []byte {
 	}
 	passed := byte(0xc0)
 	for i, value := range s.thresholds {
-		lower := i < 3
-		if value != 0 && (lower && byte(s.Value) <= value || !lower && byte(s.Value) >= value) {
+		crossed := byte(s.Value) >= value
+		if isLower := i < 3; isLower {
+			crossed = byte(s.Value) <= value
+		}
+		if value != 0 && crossed {
 			passed |= 1 << i
 		}
 	}

@@ -24,8 +24,9 @@ func Healthy(st client.Status) bool {
 func (f Facts) Headline(st client.Status) string {
 	live := slices.DeleteFunc(slices.Clone(st.Summaries), func(s client.Summary) bool {
 		worksNow := s.Of == "host" && s.Severity != client.SeverityCritical && f.host(s.Host).Verdict == haven.VerdictHealthy
-		hasOwnSentence := s.Subject.Topic == client.TopicHardware
-		return worksNow || hasOwnSentence || s.Severity == client.SeverityOK || s.Of == "vm" || s.Of == "readiness"
+		isOver := worksNow || s.Severity == client.SeverityOK
+		hasOwnSentence := s.Subject.Topic == client.TopicHardware || s.Of == "vm" || s.Of == "readiness"
+		return isOver || hasOwnSentence
 	})
 	switch {
 	case st.Stale:
