@@ -128,11 +128,15 @@ func (f Facts) ofSharedFaults() (all []client.Summary) {
 	hosts, examples := map[haven.PartKind][]haven.HostID{}, map[haven.PartKind]string{}
 	for _, id := range f.FaultyHosts {
 		for _, fault := range openFaults(f.host(id), true) {
-			if len(hosts[fault.Kind]) == 0 {
-				kinds = append(kinds, fault.Kind)
-				examples[fault.Kind] = fmt.Sprintf("On %s, %s.", id, fault.Text)
+			kind := fault.Kind
+			if kind == haven.PartProcessor || kind == haven.PartMemory { // Hosts share these faults only through heat.
+				kind = haven.PartTemperature
 			}
-			hosts[fault.Kind] = slices.Compact(append(hosts[fault.Kind], id))
+			if len(hosts[kind]) == 0 {
+				kinds = append(kinds, kind)
+				examples[kind] = fmt.Sprintf("On %s, %s.", id, fault.Text)
+			}
+			hosts[kind] = slices.Compact(append(hosts[kind], id))
 		}
 	}
 	for _, kind := range kinds {

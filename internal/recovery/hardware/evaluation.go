@@ -2,6 +2,7 @@ package hardware
 
 import (
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -78,9 +79,22 @@ func setGood(hw *ledger.Hardware, kind haven.PartKind, parts []ledger.PartHash) 
 	hw.Good = append(others, ledger.PartsOfKind{Kind: kind, Parts: parts})
 }
 
+// causeOf returns the kind of trouble for which a part stands that is bad since some time. A BMC may call a processor
+// or a memory module bad because it is hot, and Redfish does not tell why. So if the host was hot by then, it is heat.
+func (e evaluation) causeOf(source haven.PartSource, kind haven.PartKind, since time.Time) haven.PartKind {
+	if source != haven.SourceBMC || (kind != haven.PartProcessor && kind != haven.PartMemory) {
+		return kind
+	}
+	if hotSince, _ := troubleOf(e.host.Hardware, e.running, haven.PartTemperature); hotSince.IsZero() || hotSince.After(since) {
+		return kind
+	}
+	return haven.PartTemperature
+}
+
 // awaitsOtherHosts reports whether a bad part must wait, because other hosts may soon show the same trouble.
 func (e evaluation) awaitsOtherHosts(o *observation) bool {
-	sp, mayShare := e.room[o.part.Kind]
+	cause := e.causeOf(o.source, o.part.Kind, o.badSince)
+	sp, mayShare := e.room[cause]
 	switch {
 	case !mayShare, sp.isShared(), e.in.Now.Sub(o.badSince) >= maxWait:
 		return false
@@ -88,7 +102,7 @@ func (e evaluation) awaitsOtherHosts(o *observation) bool {
 		return false
 	case sp.mayBeShared():
 		return true
-	case o.part.Kind != haven.PartTemperature:
+	case cause != haven.PartTemperature:
 		return false
 	case o.isFailed() && !e.inletIsHot(): // The heat arises in the host.
 		return false
@@ -157,7 +171,7 @@ func (e evaluation) classify(hw *ledger.Hardware, f *ledger.Fault) {
 	if f.FromStart {
 		return
 	}
-	o, sp := e.running.find(*f), e.room[f.Part.Kind]
+	o, sp := e.running.find(*f), e.room[e.causeOf(f.Source, f.Part.Kind, f.Since)]
 	switch {
 	case sp.isShared():
 		f.Shared = true

@@ -362,6 +362,33 @@ func TestRestraint(t *testing.T) {
 			}
 			x.want(emptied)
 		},
+		"a processor and a module that are critical in a hot room move nothing": func(x *site) {
+			x.set("a", haven.PartCritical, inlet, "processor/1", "memory/1")
+			x.pass(2 * time.Minute)
+			x.want("")
+			x.set("b", haven.PartWarning, inlet)
+			x.pass(confirmed)
+			x.want("a: failing, shared; b: degraded, shared")
+		},
+		"one that stays critical when the room has cooled does": func(x *site) {
+			x.set("a", haven.PartCritical, inlet, "processor/1")
+			x.set("b", haven.PartWarning, inlet)
+			x.pass(confirmed)
+			x.set("a", haven.PartOK, inlet)
+			x.set("b", haven.PartOK, inlet)
+			x.pass(RepairedAfter + readEvery)
+			x.want(emptied)
+		},
+		"and so does one that had failed before the room became hot": func(x *site) {
+			x.set("a", haven.PartCritical, "processor/1")
+			x.pass(confirmed)
+			x.set("a", haven.PartWarning, inlet)
+			x.set("b", haven.PartWarning, inlet)
+			x.pass(confirmed)
+			if !x.s.Hosts["a"].IsBeingEmptied() {
+				x.t.Error("the emptying has ended")
+			}
+		},
 		"memory errors have no common cause": func(x *site) {
 			x.set("a", haven.PartCritical, "memory/1")
 			x.set("b", haven.PartWarning, "memory/1")
