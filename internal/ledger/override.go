@@ -30,6 +30,8 @@ type Override struct {
 	Name string `json:"name,omitempty" level:"8"`
 	// FormerName is set if the VM was renamed after the latest change.
 	FormerName string `json:"former_name,omitempty" level:"8"`
+	// FormerlyAwaited has the names that start_after has lost since the latest change, because their VMs were renamed.
+	FormerlyAwaited []string `json:"formerly_awaited,omitempty" level:"8"`
 }
 
 // Protection is a requested change to a VM's protection.
@@ -116,6 +118,7 @@ func (c SetOverride) apply(s *State, _ Position) error {
 	w.MissingSince = time.Time{}
 	if s.Level >= RulesLevel {
 		w.Name, w.FormerName = cmp.Or(s.VMName(c.VM), c.Name, w.Name), ""
+		w.FormerlyAwaited = nil
 	}
 	s.Overrides[c.VM] = &w
 	return nil

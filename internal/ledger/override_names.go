@@ -12,6 +12,9 @@ import (
 // Overrides are stored by UUID, and people know VMs by name. This file keeps the two together when a VM is renamed,
 // deleted, or defined again with a new UUID.
 
+// maxFormerlyAwaited bounds Override.FormerlyAwaited. The oldest name is dropped.
+const maxFormerlyAwaited = 16
+
 // MoveOverride gives the override of a VM that no host has to the VM that now has its name.
 type MoveOverride struct {
 	From haven.VMID `json:"from"`
@@ -82,7 +85,10 @@ func (s *State) noteName(id haven.VMID, name string) {
 	if s.anotherIsCalled(name, id) {
 		name = string(id)
 	}
-	s.redirectStartAfter(former, name)
+	for _, w := range s.redirectStartAfter(former, name) {
+		others := withoutMatches(w.FormerlyAwaited, func(other string) bool { return other == former })
+		w.FormerlyAwaited = append(others[max(0, len(others)+1-maxFormerlyAwaited):], former)
+	}
 }
 
 // noteDeleted is called before the record of a deleted VM is dropped. From then on, rules know it by its name.
@@ -107,8 +113,8 @@ func (s *State) anotherIsCalled(name string, except haven.VMID) bool {
 	return false
 }
 
-// redirectStartAfter replaces a name or UUID in the start_after fields of all overrides.
-func (s *State) redirectStartAfter(from, to string) {
+// redirectStartAfter replaces a name or UUID in the start_after fields of all overrides, and returns those that it has changed.
+func (s *State) redirectStartAfter(from, to string) (changed []*Override) {
 	_, notUUID := haven.ParseVMID(from)
 	isFrom := func(a haven.StartAfter) bool {
 		return a.VM == from || (notUUID == nil && strings.EqualFold(a.VM, from))
@@ -128,6 +134,8 @@ func (s *State) redirectStartAfter(from, to string) {
 		}
 		if next.Validate() == nil { // libvirt allows names that a policy cannot have. The old one is then reported.
 			w.Policy = next
+			changed = append(changed, w)
 		}
 	}
+	return changed
 }

@@ -65,6 +65,16 @@ func rulesHistory() (all []happened) {
 	return all
 }
 
+func TestStartAfterRemembersFormerNamesUntilItIsSet(t *testing.T) {
+	renames := []Command{protectAs(vm2, "db"), waitFor("db"), protectAs(vm2, "db-old"), protectAs(vm2, "db-older")}
+	if got := fmt.Sprint(stateAfter(t, renames...).Overrides[waiter].FormerlyAwaited); got != "[db db-old]" {
+		t.Errorf("got %s", got)
+	}
+	if got := stateAfter(t, with(renames, waitFor("db-older"))...).Overrides[waiter].FormerlyAwaited; got != nil {
+		t.Errorf("after a change: got %s", got)
+	}
+}
+
 func TestStartAfterFollowsItsVM(t *testing.T) {
 	db, forget := protectAs(vm2, "db"), ForgetVM{VM: vm2, Epoch: 1}
 	for name, tt := range map[string]struct {

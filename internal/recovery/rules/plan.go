@@ -96,7 +96,8 @@ func (st *Site) Plan(file *config.Rules, force bool) (Plan, error) {
 func (st *Site) withoutOverrides() *Site {
 	next := &Site{s: st.s, vms: slices.Clone(st.vms), byID: maps.Clone(st.byID), byName: maps.Clone(st.byName)}
 	for i := range next.vms {
-		next.vms[i].override = ledger.Override{At: st.vms[i].override.At, FormerName: st.vms[i].override.FormerName}
+		old := &st.vms[i].override
+		next.vms[i].override = ledger.Override{At: old.At, FormerName: old.FormerName, FormerlyAwaited: old.FormerlyAwaited}
 	}
 	return next
 }
@@ -220,7 +221,7 @@ func (p *planner) compare() Plan {
 		if maps.Equal(from, to) {
 			continue
 		}
-		v.override.FormerName = ""
+		v.override.FormerName, v.override.FormerlyAwaited = "", nil
 		plan.Overrides = append(plan.Overrides, ledger.NewOverride{VM: v.ID, Name: v.Name, Protect: v.override.Protect, Policy: v.override.Policy})
 		defined := textsByField(v.defined())
 		for _, field := range fields {

@@ -107,6 +107,7 @@ func (st *Site) problemsOf(vms []*vm) []Problem {
 		if len(policy.StartAfter) > 0 {
 			c.checkCycle(v)
 		}
+		c.checkFormerlyAwaited(v)
 		c.checkNamesakes(v)
 	}
 	return c.found
@@ -200,6 +201,24 @@ func (c *checker) checkAwaited(v *vm, name string) {
 		return
 	}
 	c.add(p)
+}
+
+// checkFormerlyAwaited finds a start_after that has followed a renamed VM, although a new one has taken its name.
+func (c *checker) checkFormerlyAwaited(v *vm) {
+	for _, name := range v.override.FormerlyAwaited {
+		found := c.awaited(name)
+		if len(found) == 0 || found[0].ID == v.ID {
+			continue
+		}
+		isNew := func(after haven.StartAfter) bool { return slices.Contains(c.awaited(after.VM), found[0]) }
+		if !slices.ContainsFunc(v.startAfter(), isNew) {
+			c.add(Problem{
+				vm: v, Field: "start_after",
+				Text:   fmt.Sprintf("it waits for the VM that was called %s, and not for the new %[1]s", name),
+				advice: func() string { return "set start_after again, with the VM that you mean" },
+			})
+		}
+	}
 }
 
 func useUUID(namesakes []*vm) string {

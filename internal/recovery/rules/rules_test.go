@@ -337,6 +337,18 @@ func TestRulesThatStayedWithTheOldVMAreReported(t *testing.T) {
 		"twin: another VM has the same name and no rules; it gets these once this one is deleted")
 }
 
+func TestStartAfterThatStayedWithTheOldVMIsReported(t *testing.T) {
+	c := newCluster(t, 0, "app", "db-old")
+	c.set("app", "start_after=db-old")
+	c.s.Overrides[c.vm("app").ID].FormerlyAwaited = []string{"db"}
+	c.wantLines(c.site().Warnings(20))
+	c.run("db")
+	c.wantLines(c.site().Warnings(20),
+		"app: start_after: it waits for the VM that was called db, and not for the new db; set start_after again, with the VM that you mean")
+	c.set("app", "start_after=db-old")
+	c.wantLines(c.site().Warnings(20))
+}
+
 func TestListSaysWhichRulesHold(t *testing.T) {
 	c := newCluster(t, 0, "a1", "a2", "a3", "b1", "off", "loose", "gone") // on the hosts 1, 2, 3, 1, 2, 3, 1
 	c.vm("a2").Facts.Policy = c.policy("groups=apart/keep-apart,together/keep-together priority=low heartbeat=reset")
